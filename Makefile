@@ -8,7 +8,7 @@ KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(n
 AS_ROOT := $(SUDO) env $(KEPT)
 COMMANDS := LVSKEEPER_COMMANDS=500 $(PYTHON) -m pytest -p no:cacheprovider tests/as_keepalived/test_scripts.py
 
-.PHONY: help demo test integration quick kernels lint bench bench-long boots schedules services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-test ready-integration ready-servers ready-package clean
+.PHONY: help demo test integration quick kernels lint bench bench-long boots schedules services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-quick ready-test ready-integration ready-servers ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -22,13 +22,13 @@ test: ready-test ## lint, the tests that depend only on the code, and the README
 integration: ready-integration ## the other short tests: real clocks, other programs, more on IPVS (25 minutes)
 	@$(AS_ROOT) packaging/test.sh integration
 
-quick: ready-test ## lint, and the part of `make test` that needs no root, with few examples (a minute)
+quick: ready-quick ## lint, and `make test` without its VM, with few examples (a minute)
 	@packaging/quick.sh
 
 kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (several hours)
 	@$(AS_ROOT) packaging/test.sh kernels
 
-lint: ready-test ## ruff, mypy, import-linter
+lint: ready-quick ## ruff, mypy, import-linter
 	@packaging/lint.sh
 
 bench: ready-integration ## CPU time and memory of the whole daemon, beside keepalived (6 minutes)
@@ -84,6 +84,9 @@ ready-build:
 
 ready-demo:
 	@packaging/bootstrap.sh demo
+
+ready-quick:
+	@packaging/bootstrap.sh quick
 
 ready-test:
 	@packaging/bootstrap.sh test

@@ -1,13 +1,14 @@
 #!/bin/bash
-# Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (demo), `make test`
-# (test), `make integration` (integration), `make kernels` (servers) or `make package-test`
-# (package): missing Debian packages, a kernel for the VM, and the virtual environment in .venv.
+# Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (demo), `make quick`
+# (quick), `make test` (test), `make integration` (integration), `make kernels` (servers) or
+# `make package-test` (package): missing Debian packages, a kernel for the VM, and the virtual
+# environment in .venv.
 # Quick where nothing is missing.
 # It changes nothing on the machine but packages. No service is started or left enabled, and no
 # kernel is installed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-purpose=${1:?build, demo, test, integration, servers or package}
+purpose=${1:?build, demo, quick, test, integration, servers or package}
 python=/usr/bin/python3
 PATH=$PATH:/usr/sbin:/sbin
 
@@ -20,7 +21,7 @@ as_root() {
 
 # The tests run in a VM on every machine, so that neither its kernel nor its load can change them.
 needs_vm() {
-    [ "$purpose" != build ] || return 1
+    [ "$purpose" != build ] && [ "$purpose" != quick ] || return 1
     [ "$purpose" = demo ] && [ -z "${LVSKEEPER_KERNEL:-}" ] || return 0
     [ ! -e /proc/net/ip_vs ] && ! modprobe --quiet --dry-run ip_vs 2>/dev/null
 }
@@ -29,7 +30,7 @@ wanted_packages() {
     local purposes="python build"
     case $purpose in
         demo) purposes+=" all" ;;
-        test) purposes+=" all test" ;;
+        quick | test) purposes+=" all test" ;;
         integration | package | servers) purposes+=" all test integration integration-host $purpose" ;;
     esac
     if needs_vm; then
@@ -47,15 +48,16 @@ missing_packages() {
     comm -23 <(sort -u <<<"$wanted") <(sort <<<"$installed")
 }
 
-enabled_services() {
-    systemctl list-unit-files --state=enabled --type=service,socket --no-legend 2>/dev/null |
-        awk '{ print $1 }' | sort
+# Packages enable their units also where systemd is not installed yet. Its own units stay.
+enabled_units() {
+    { compgen -G '/etc/systemd/system/*.wants/*' || true; } |
+        awk '/[.](service|socket|timer)$/ && !/[/](systemd-|getty@)[^/]*$/' | sort
 }
 
 # Services of the packages that we bring: neither started by the installation nor enabled after it.
 install_packages() {
-    local guard=/usr/sbin/policy-rc.d own_guard="" enabled service
-    enabled=$(enabled_services) || enabled=""
+    local guard=/usr/sbin/policy-rc.d own_guard="" enabled link
+    enabled=$(enabled_units)
     say "installing the Debian packages $* (a minute or two)"
     if [ ! -e $guard ]; then
         own_guard=$guard
@@ -72,12 +74,9 @@ install_packages() {
         tail -n 20 .cache/apt.log >&2
         fail "apt-get did not install: $*" "the whole of its output is in .cache/apt.log"
     }
-    # Without an enabled service before, the machine does not run systemd
-    if [ -n "$enabled" ]; then
-        comm -13 <(echo "$enabled") <(enabled_services) | while read -r service; do
-            as_root systemctl disable --quiet "$service" >/dev/null 2>&1 || true
-        done
-    fi
+    comm -13 <(echo "$enabled") <(enabled_units) | while read -r link; do
+        as_root systemctl disable --quiet "${link##*/}" >/dev/null 2>&1 || as_root rm -f "$link"
+    done
     if [ -n "$own_guard" ]; then
         as_root rm -f "$own_guard"
         trap - EXIT
@@ -99,7 +98,7 @@ other_system() {
     local tool missing=() tools=("$python")
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
     case $purpose in
-        test) tools+=(haproxy killall nginx openssl snmpd snmpget sysctl) ;;
+        quick | test) tools+=(haproxy nginx openssl snmpd snmpget) ;;
         integration | package | servers) tools+=(haproxy nginx keepalived tshark vrrpd bird) ;;
     esac
     [ "$purpose" = package ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)

@@ -1,9 +1,9 @@
 #!/bin/bash
-# Lint beside the tests of `make test` that need neither root nor a VM. Hypothesis makes few examples,
+# Lint beside the tests of `make test` that need no VM. Hypothesis makes few examples,
 # the same ones each time (tests/conftest.py).
 set -uo pipefail
 cd "$(dirname "$0")/.."
-marks="not root and not ipvs and not integration and not long"
+marks="not ipvs and not integration and not long"
 # Whole files that need more say so in their pytestmark: they would be imported in vain.
 mapfile -t files < <(
     grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(root|ipvs|long)\b' tests | sort

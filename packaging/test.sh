@@ -105,17 +105,21 @@ in_lab() {
         "${pytest[@]}" -o timeout=300 "${@:2}"
 }
 
+no_root() { PYTHONPATH=tests "$python" -m support.privileges; }
+
 # host_layer MARKS OPTION...
 host_layer() {
     start host "this machine" "${pytest[@]}" -q --lanes $host_lanes -m "$1 and not ipvs and not long" "${@:2}"
-    [ -z "$no_root" ] || skip root "$no_root: its tests are among the skipped ones of layer host"
 }
 
 # vm_layers MACHINES MARKS WORD PURPOSE...: always in VMs, also if the running kernel has ip_vs
 vm_layers() {
     local machines=$1 marks="$2 and ipvs and not long" where number index share
-    where=$(LVSKEEPER_KERNEL=${LVSKEEPER_KERNEL:-usual} "$python" -m lvskeeper.lab where 2>&1) ||
-        { skip ipvs "$where" && return; }
+    local ask=("$python" -m lvskeeper.lab where --kernel "${LVSKEEPER_KERNEL:-usual}")
+    if ! where=$("${ask[@]}" 2>&1); then
+        start ipvs "no kernel" "${ask[@]}" # it fails, with the reason
+        return
+    fi
     ipvs_files "$marks" "$3"
     if ! command -v dpkg-query >/dev/null; then
         # No root image can be made, so the VM's clock is real and nothing runs beside it
@@ -142,7 +146,7 @@ long_layers() {
     start long "this machine" "${pytest[@]}" -m "long and not ipvs"
     finish
     ipvs_files ipvs ipvs
-    if [[ $("$python" -m lvskeeper.lab where 2>&1) != "this kernel"* ]] || [ -n "$no_root" ]; then
+    if [[ $("$python" -m lvskeeper.lab where 2>&1) != "this kernel"* ]] || [ -n "$(no_root)" ]; then
         kernel=(--kernel "${LVSKEEPER_KERNEL:-oldest}")
     fi
     if where=$("$python" -m lvskeeper.lab where "${kernel[@]}" 2>&1); then
@@ -160,16 +164,18 @@ long_layers() {
     fi
 }
 
-no_root=$(PYTHONPATH=tests "$python" -m support.privileges)
 case $target in
     test)
         start lint "this machine" packaging/lint.sh
+        export LVSKEEPER_KERNEL=${LVSKEEPER_KERNEL:-usual} # so that no test loads ip_vs here
         host_layer "not integration"
         vm_layers 1 "not integration" claim python all test
         rest='`make integration`, the long tests (`make kernels`) and the packages (`make package-test`)'
         ;;
     integration)
         host_layer integration --repeat-after-stall
+        no_root=$(no_root)
+        [ -z "$no_root" ] || skip root "$no_root: its tests are among the skipped ones of layer host"
         vm_layers 2 integration ipvs
         rest='`make test`, the long tests (`make kernels`) and the packages (`make package-test`)'
         ;;

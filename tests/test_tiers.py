@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+import pytest
 from support.paths import ROOT
 
 SAMPLE = """
@@ -20,6 +21,7 @@ async def test_steady_on_the_steady_clock(): await asyncio.sleep(1)
 def test_steady_claim(): time.sleep(1)
 
 @pytest.mark.root
+@pytest.mark.steady_clock
 def test_root(): pass
 @pytest.mark.asyncio
 async def test_loop(): pass
@@ -38,14 +40,26 @@ def test_by_hand(): pass
 """
 
 
-def test_only_tests_that_depend_on_the_code_alone_lack_the_marker(tmp_path):
-    (tmp_path / "test_sample.py").write_text(SAMPLE)
+def collect(folder, text):
+    (folder / "test_sample.py").write_text(text)
     command = [
         sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "tiers", "--collect-only",
         "-q", "-c", ROOT / "pyproject.toml", "-o", f"pythonpath={ROOT / 'tests'}", "--rootdir",
-        tmp_path, "-m", "not integration", tmp_path,
+        folder, "-m", "not integration", folder,
     ]  # fmt: skip
-    printed = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+def test_a_claim_cannot_leave_make_test(tmp_path):
+    done = collect(
+        tmp_path, SAMPLE.replace("def test_root", '@pytest.mark.claim("a")\ndef test_root')
+    )
+    assert done.returncode == pytest.ExitCode.USAGE_ERROR
+    assert "test_root shows a claim" in done.stderr
+
+
+def test_only_tests_that_depend_on_the_code_alone_lack_the_marker(tmp_path):
+    printed = collect(tmp_path, SAMPLE).stdout
     assert [line.partition("::test_")[2] for line in printed.splitlines() if "::" in line] == [
         "steady_pure", "steady_on_the_steady_clock", "steady_claim",
     ]  # fmt: skip

@@ -43,19 +43,22 @@ def _names(test: FunctionType) -> set[str]:
 
 
 def is_steady(item: pytest.Function) -> bool:
-    """Return whether neither the load of the machine nor its programs can change the result."""
+    """Return whether the machine's load, kernel and programs cannot change the result."""
     markers = {marker.name for marker in item.iter_markers()}
     if "ipvs" in markers:
         return "claim" in markers  # the others are steady in the VM too, but take too long
     names = _names(item.function)
-    if "skipif" in markers or names & MEASURING:
+    if markers & {"root", "skipif"} or names & MEASURING:
         return False
     if (clock := item.get_closest_marker("steady_clock")) is not None:
         # With skip=False, it also waits for timers of the kernel or of other processes
         return clock.kwargs.get("skip", True) and not clock.kwargs.get("off")
-    return not (markers & {"asyncio", "root"} or names & WAITING)
+    return "asyncio" not in markers and not names & WAITING
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
     if not is_steady(item):
         item.add_marker(pytest.mark.integration)
+    markers = {marker.name for marker in item.iter_markers()}
+    if "claim" in markers and markers & {"integration", "long"}:
+        raise pytest.UsageError(f"{item.nodeid} shows a claim, so it must run with `make test`")

@@ -153,7 +153,7 @@ def machine_in_memory(folder: Path) -> Iterator[Machine]:
     scope="module",
     params=[
         pytest.param(
-            "memory", marks=pytest.mark.skipif(ipvs_is_here(), reason="the real one is here")
+            "memory", marks=pytest.mark.skipif(ipvs_is_here(), reason="this kernel has ip_vs")
         ),
         pytest.param("ipvs", marks=[pytest.mark.long, pytest.mark.ipvs]),
     ],

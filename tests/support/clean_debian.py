@@ -3,6 +3,7 @@
 It uses only the standard library, because CI runs it before anything else is installed.
 """
 
+import os
 import shutil
 import subprocess
 from pathlib import Path
@@ -15,6 +16,7 @@ PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 CLONE: Final = "root/lvskeeper"
 CERTIFICATES: Final = "usr/local/share/ca-certificates"
 """Of a proxy, through which the machine may get its packages."""
+PROXIES: Final = ("http_proxy", "https_proxy", "no_proxy")
 ENTER: Final = """
 set -e
 root=$1
@@ -47,6 +49,7 @@ def enter(root: Path, *argv: str, log: IO[str] | None = None) -> int:
     """Run a command with the host's devices, processes and network; return its exit status."""
     command = ["unshare", "--mount", "sh", "-c", ENTER, "enter", root, *argv]
     environment = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8"}
+    environment |= {name: os.environ[name] for name in PROXIES if name in os.environ}
     return subprocess.run(
         command, check=False, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
     ).returncode

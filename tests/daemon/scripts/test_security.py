@@ -78,7 +78,7 @@ def test_the_group_of_root_may_write_but_not_an_access_list(place: Path) -> None
     try:
         os.setxattr(place, "system.posix_acl_access", value)
     except OSError as error:
-        pytest.skip(f"no access lists here: {error.strerror}")
+        pytest.skip(f"the kernel has no access lists here: {error.strerror}")
     assert weak_place(str(place)) == f"{place} is writable by a group"
 
 

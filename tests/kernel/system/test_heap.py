@@ -3,6 +3,8 @@
 import subprocess
 import sys
 
+import pytest
+
 PROGRAM = """
 import re
 from pathlib import Path
@@ -51,12 +53,14 @@ def growth(setting: str, program: str = PROGRAM) -> int:
     return int(done.stdout)
 
 
+@pytest.mark.integration  # it also judges glibc
 def test_a_large_block_after_a_freed_one_is_not_part_of_the_heap() -> None:
     assert growth("return_large_blocks()") < 1_000_000
     # The end of the heap may have had some room left
     assert growth("") > 7_000_000, "glibc gives large blocks back without the setting"
 
 
+@pytest.mark.integration  # it also judges glibc
 def test_a_thread_uses_the_memory_that_another_has_freed() -> None:
     assert growth("share_one_heap()", THREADS) < 8_000_000
     assert growth("", THREADS) > 16_000_000, "threads share their memory without the setting"
