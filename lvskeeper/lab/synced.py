@@ -28,7 +28,8 @@ from lvskeeper.lab.clients.survivors import (
     Stream,
     Upload,
 )
-from lvskeeper.lab.netns import inside
+from lvskeeper.lab.clients.traffic import OWN_PORTS
+from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, VIP6, WEB, Pair
 from lvskeeper.lab.topology import BACK, FRONT, local_addresses, real_server
 
@@ -38,6 +39,7 @@ SYNC_ADDRESSES: Final = {1: "10.255.0.1", 2: "10.255.0.2"}
 SPEAKER, DOWNLOAD, UPLOAD = 8082, 8083, 8086
 """Ports of the real servers."""
 PERSISTENT: Final = 85
+PORT_RANGE: Final = "ipv4/ip_local_port_range"
 REFRESH_INTERVAL: Final = 3
 """Seconds after which IPVS sends a connection to its peer again. The peer's timeouts are short too,
 and an expired IPVS entry there also removes the entry of connection tracking."""
@@ -195,6 +197,7 @@ class SyncedPair:
         self.pair: Final = Pair(folder, folder)
         self._open = contextlib.ExitStack()
         self._speaker: Source | None = None
+        self._ports = iter(OWN_PORTS)
 
     def write(self, *, synced: bool) -> None:
         """Write both configuration files, with or without ``state_sync``."""
@@ -256,21 +259,39 @@ class SyncedPair:
         return self.pair.lab.directors[number - 1].run(command).stdout
 
     @contextlib.contextmanager
-    def open_connections(self, kinds: Sequence[str], per_kind: int) -> Iterator[OpenConnections]:
-        """Open *per_kind* connections of every one of *kinds*."""
+    def open_connections(
+        self, kinds: Sequence[str], per_kind: int, *, fresh_ports: bool = False
+    ) -> Iterator[OpenConnections]:
+        """Open *per_kind* connections of every one of *kinds*.
+
+        With *fresh_ports*, each has a client port that no other connection has had; no other client
+        may connect meanwhile. A repeated port fails in two cases: if both virtual servers lead to
+        one port of a real server, and if the earlier connection is from before ``state_sync``.
+        """
         assert self._speaker is not None
         with contextlib.ExitStack() as stack:
             connections = OpenConnections([], (self._speaker,))
             for kind in kinds:
                 make, vip, port = KINDS[kind]
                 for _ in range(per_kind):
-                    connections.members.append(
-                        (kind, member := make(self.pair.lab.client, vip, port))
-                    )
+                    with self._next_port() if fresh_ports else contextlib.nullcontext():
+                        member = make(self.pair.lab.client, vip, port)
+                    connections.members.append((kind, member))
                     stack.callback(member.close)
             begun = connections.survivors()
             assert begun == dict.fromkeys(kinds, per_kind), begun
             yield connections
+
+    @contextlib.contextmanager
+    def _next_port(self) -> Iterator[None]:
+        """Let the client's kernel choose only the next unused port during the block."""
+        client, port = self.pair.lab.client.name, next(self._ports)
+        usual = inside(client, Path("/proc/sys/net", PORT_RANGE).read_text)
+        set_sysctls(client, {PORT_RANGE: f"{port} {port}"})
+        try:
+            yield
+        finally:
+            set_sysctls(client, {PORT_RANGE: usual})
 
     def server_of_client(self, vip: str = VIP4) -> str:
         """Return the real server that a new connection to the persistent service gets."""

@@ -62,7 +62,7 @@ def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(
 ) -> None:
     active = site.active
     successor = 3 - active
-    with site.open_connections(KINDS, EACH) as clients:
+    with site.open_connections(KINDS, EACH, fresh_ports=True) as clients:
         server = site.server_of_client()
         site.knows(successor, clients)
         mark = time.monotonic()

@@ -42,7 +42,7 @@ class Survivors:
         )
         active = self._reconfigure()
         other = 3 - active
-        with self.site.open_connections(KINDS, EACH) as connections:
+        with self.site.open_connections(KINDS, EACH, fresh_ports=True) as connections:
             self._die(active, connections)
             # The restart takes some time; meanwhile the surviving connections are counted.
             self._write(synced=True)
@@ -87,7 +87,7 @@ class Survivors:
         active = self.site.active
         for daemon in self.site.pair.daemons.values():
             daemon.wait_for("state_sync_peer_found", timeout=TIMEOUT)
-        with self.site.open_connections(KINDS, EACH) as connections:
+        with self.site.open_connections(KINDS, EACH, fresh_ports=True) as connections:
             self.site.knows(3 - active, connections)
             mark = time.monotonic()
             self._die(active, connections)
