@@ -23,10 +23,10 @@ COMMANDS: Final = {
     "integration": "make integration",
     "package-test": "make package-test",
     "bench": "make bench",
-    # Most users have a kernel with ip_vs. The VM of `make test` is the same there, so `make quick`
-    # has all its tests that meet that kernel.
+    # Most users have a kernel with ip_vs. After its installations, `make test` does the same there
+    # as here, and would take hours in emulation.
     "with-ipvs": f"make ready-test && {IN_A_VM} .venv/bin/python -m support.users_machine"
-    " make demo ready-test quick",
+    " make demo ready-test",
 }
 OF_THE_README: Final = ("demo", "test")
 PUBLIC_FILES: Final = ROOT.parent / "shared/cases"
