@@ -169,6 +169,8 @@ case $target in
         start lint "this machine" packaging/lint.sh
         export LVSKEEPER_KERNEL=${LVSKEEPER_KERNEL:-usual} # so that no test loads ip_vs here
         host_layer "not integration"
+        # The VM cannot share its work between processors, so it would end last
+        renice -n -10 $$ >/dev/null 2>&1
         vm_layers 1 "not integration" claim python all test
         rest='`make integration`, the long tests (`make kernels`) and the packages (`make package-test`)'
         ;;
