@@ -18,6 +18,7 @@ from support.paths import ROOT
 from lvskeeper.lab.vm.kernels import KERNEL_VARIABLE, VM_VARIABLE, inside_vm
 
 SET_UP: Final = """
+ip netns add own
 ip link add own0 type dummy
 ip link set own0 addrgenmode none
 ip link set own0 up
@@ -29,7 +30,7 @@ nft 'table inet lvskeeper { chain own { type filter hook forward priority 0; pol
     ct state established accept; }; }'
 """
 """It uses the addresses and the names of the laboratory and of a running lvskeeper."""
-TEAR_DOWN: Final = "ip link del own0; ipvsadm -C; nft delete table inet lvskeeper"
+TEAR_DOWN: Final = "ip netns del own; ip link del own0; ipvsadm -C; nft delete table inet lvskeeper"
 STRICT: Final = ("ipv4/conf/all/rp_filter", "ipv4/conf/default/rp_filter")
 """New network namespaces inherit these. RHEL and hardening guides set them to 1."""
 LISTINGS: Final = """
