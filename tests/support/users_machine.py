@@ -16,6 +16,7 @@ from typing import Final
 from support.paths import ROOT
 
 from lvskeeper.lab.vm.kernels import KERNEL_VARIABLE, VM_VARIABLE, inside_vm
+from lvskeeper.lab.vm.qemu import WORK_PREFIX
 
 SET_UP: Final = """
 ip netns add own
@@ -62,6 +63,7 @@ def _state() -> list[str]:
 def _new_files(mark: str) -> list[str]:
     """Return what was written outside the checkout, except Python's and pytest's caches."""
     ignored = f"-path {ROOT} -o -name __pycache__ -o -name 'pytest-of-*' -o -path /run/mount"
+    ignored += f" -o -name '{WORK_PREFIX}*'"  # the host writes this VM's console there
     find = rf"find / /run -xdev \( {ignored} \) -prune -o ! -type d -newer {mark} -print"
     return _shell(find).splitlines()
 
