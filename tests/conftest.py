@@ -8,6 +8,7 @@ import pytest
 from hypothesis import HealthCheck, find, settings, strategies
 from open_checkout import open_checkout
 
+from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.lab import warm
 from lvskeeper.lab.topology import Laboratory
 from lvskeeper.lab.vm.kernels import ipvs_is_here, lab_kernel
@@ -17,6 +18,8 @@ pytest.register_assert_rewrite("support")
 pytest_plugins = ["lanes", "tiers", "support.steady_clock"]
 
 open_checkout()
+# A login has 1,024, and tests open more sockets
+allow_open_files(1 << 14)
 
 # The time of one example says more about the load of the machine, or its emulation, than about us
 settings.register_profile("night", deadline=None, suppress_health_check=[HealthCheck.too_slow])
