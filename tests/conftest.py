@@ -1,6 +1,7 @@
 """What all tests share: where they can run, and the laboratory."""
 
 import gc
+import os
 import subprocess
 from collections.abc import Generator, Iterator
 
@@ -20,6 +21,8 @@ pytest_plugins = ["lanes", "tiers", "support.steady_clock"]
 open_checkout()
 # A login has 1,024, and tests open more sockets
 allow_open_files(1 << 14)
+# With the 002 of many logins, lvskeeper would refuse the files that tests write
+os.umask(0o022)
 
 # The time of one example says more about the load of the machine, or its emulation, than about us
 settings.register_profile("night", deadline=None, suppress_health_check=[HealthCheck.too_slow])
