@@ -195,7 +195,8 @@ def test_zsh_offers_the_same(typed: str, offered: str) -> None:
     [["schema"], ["convert", "first.conf"], ["check", "--elsewhere", "first.conf"]],
 )
 def test_a_full_disk_is_no_bug(command: list[str], tmp_path: Path) -> None:
-    shutil.copy(ROOT / "conf/first.conf", tmp_path)  # under sudo, the checkout is not root's
+    # Under sudo the checkout is not root's, and its group may write
+    shutil.copyfile(ROOT / "conf/first.conf", tmp_path / "first.conf")
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
             [sys.executable, "-m", "lvskeeper", *command],

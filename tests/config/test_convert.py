@@ -381,7 +381,8 @@ def test_words_that_compat_passes_over_are_left_out(
 
 
 def test_a_script_may_read_the_result_from_a_pipe(tmp_path) -> None:
-    file = shutil.copy(ROOT / "conf/first.conf", tmp_path)  # under sudo, the checkout is not root's
+    # Under sudo the checkout is not root's, and its group may write
+    file = shutil.copyfile(ROOT / "conf/first.conf", tmp_path / "first.conf")
     done = subprocess.run(
         [sys.executable, "-m", "lvskeeper", "convert", file],
         capture_output=True, text=True, check=True,

@@ -264,7 +264,9 @@ def copy_files(folder: Path) -> None:
     No step shows the scripts or the checks. On an emulated machine they take a large part of the
     CPU time, and a check that times out there would take a healthy server down.
     """
-    shutil.copytree(CONF, folder, dirs_exist_ok=True)
+    # Not their modes: in many clones the group may write, and the daemon would refuse the files.
+    for file in CONF.iterdir():
+        shutil.copyfile(file, folder / file.name)
     common = folder / "common.conf"
     text = _SCRIPTS.sub("", common.read_text())
     text = re.sub(r"\b(delay_loop|connect_timeout) \d+", r"\1 10", text)

@@ -1,5 +1,6 @@
 """The files of the demonstration's pair."""
 
+import shutil
 from pathlib import Path
 
 import msgspec
@@ -8,7 +9,7 @@ import pytest
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.daemon.specs.router import RouterSpec
-from lvskeeper.lab.demo.pair import copy_files
+from lvskeeper.lab.demo.pair import CONF, copy_files
 
 
 @pytest.mark.parametrize("name", ["director1.conf", "director2.conf"])
@@ -26,3 +27,13 @@ def test_the_copy_has_no_scripts_and_slow_checks(tmp_path: Path, name: str) -> N
         for server in virtual.real_servers
         for check in server.checks
     } == {(10, 10)}
+
+
+def test_the_daemon_accepts_the_copy_of_a_clone_that_its_group_may_write(tmp_path, monkeypatch):
+    clone, folder = shutil.copytree(CONF, tmp_path / "clone"), tmp_path / "copy"
+    for path in (clone, *clone.iterdir()):
+        path.chmod(0o775)
+    monkeypatch.setattr("lvskeeper.lab.demo.pair.CONF", clone)
+    folder.mkdir()
+    copy_files(folder)
+    assert not load_file(str(folder / "director1.conf")).errors
