@@ -22,7 +22,7 @@ test: ready-test ## lint, the tests that depend only on the code, and the README
 integration: ready-integration ## the other short tests: real clocks, other programs, more on IPVS (25 minutes)
 	@$(AS_ROOT) packaging/test.sh integration
 
-quick: ready-quick ## lint, and `make test` without its VM, with few examples (a minute)
+quick: ready-quick ## lint, and the quick tests that only compute, with few examples (70 seconds)
 	@packaging/quick.sh
 
 kernels: ready-servers ## the long tests, and all that need ip_vs, on the oldest and newest Debian kernel (several hours)

@@ -1,21 +1,42 @@
 #!/bin/bash
-# Lint beside the tests of `make test` that need no VM. Hypothesis makes few examples,
-# the same ones each time (tests/conftest.py).
+# Lint beside the tests of `make test` that only compute, except the slowest files. Hypothesis makes
+# few examples, the same ones each time (tests/conftest.py).
 set -uo pipefail
 cd "$(dirname "$0")/.."
-marks="not ipvs and not integration and not long"
+marks="not steady_clock and not ipvs and not integration and not long"
+# Each takes more than three seconds
+slowest=(
+    tests/cli/test_{main,streams}.py tests/config/builder/test_compat_keeps.py
+    tests/config/{keywords/test_every_keyword,reference/test_schema,test_convert}.py
+    tests/core/{access/test_spec,health/test_slow_start}.py
+    tests/daemon/compile/test_{equal_servers,load}.py tests/lab/test_flood.py
+    tests/probes/test_http_oracle.py tests/sim/test_silent_links.py tests/test_{names,readme}.py
+)
 # Whole files that need more say so in their pytestmark: they would be imported in vain.
 mapfile -t files < <(
-    grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(root|ipvs|long)\b' tests | sort
+    grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(root|ipvs|long)\b' tests |
+        grep -vxFf <(printf '%s\n' "${slowest[@]}") | sort
 )
-log=$(mktemp)
-trap 'rm -f "$log"' EXIT
-packaging/lint.sh >"$log" 2>&1 &
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+# half 0|1: every second file. A process for each file, as in `make test`, would take a third longer.
+half() {
+    # shellcheck disable=SC2046 # one word a file
+    LVSKEEPER_SCHEDULES=50 .venv/bin/python -m pytest -p no:cacheprovider --hypothesis-profile=quick \
+        -m "$marks" -q $(printf '%s\n' "${files[@]}" | awk "NR % 2 == $1")
+}
+
+set -m # otherwise a job in the background ignores SIGINT, and so do the programs that tests interrupt
+packaging/lint.sh </dev/null >"$work/lint" 2>&1 &
 lint=$!
-LVSKEEPER_SCHEDULES=50 .venv/bin/python -m pytest -p no:cacheprovider --hypothesis-profile=quick \
-    -m "$marks" --lanes 3 -q "${files[@]}"
-tests=$?
-wait $lint
-lint=$?
-cat "$log"
-[ $tests = 0 ] && [ $lint = 0 ]
+half 1 </dev/null >"$work/tests" 2>&1 &
+other=$!
+set +m
+trap 'kill -INT -- -$lint -$other 2>/dev/null; exit 130' INT TERM
+status=0
+half 0 || status=1
+wait $other || status=1
+wait $lint || status=1
+cat "$work/tests" "$work/lint"
+exit $status
