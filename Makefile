@@ -19,7 +19,7 @@ demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs
 test: ready-test ## lint, the tests that depend only on the code, and the README's claims on IPVS (7 minutes)
 	@$(AS_ROOT) packaging/test.sh
 
-integration: ready-integration ## the other short tests: real clocks, other programs, more on IPVS (25 minutes)
+integration: ready-integration ## the other short tests: real clocks, other programs, more on IPVS (27 minutes)
 	@$(AS_ROOT) packaging/test.sh integration
 
 quick: ready-quick ## lint, and the quick tests that only compute, with few examples (70 seconds)
@@ -76,7 +76,7 @@ bundle: ready-build ## build dist/lvskeeper-VERSION-x86_64.tar.gz, which brings 
 package-test: ready-package ## install each package in a clean machine, serve clients, upgrade, remove (1 to 2 hours)
 	@$(AS_ROOT) $(PYTHON) -m pytest -p no:cacheprovider tests/package/*_test.py
 
-releases: ready-package ## all of CI, package-test and bench in clean Debian 12 and 13, and on a kernel with ip_vs (a night and a day)
+releases: ready-package ## all of CI, package-test and bench in clean Debian 12 and 13, and on a kernel with ip_vs (plan two days)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m releases
 
 ready-build:
