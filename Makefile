@@ -16,7 +16,7 @@ help: ## this list
 demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 to 4 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
-test: ready-test ## lint, the tests that depend only on the code, and the README's claims on IPVS (7 minutes)
+test: ready-test ## lint, the tests that depend only on the code, and the README's claims on IPVS (6 to 8 minutes)
 	@$(AS_ROOT) packaging/test.sh
 
 integration: ready-integration ## the other short tests: real clocks, other programs, more on IPVS (27 minutes)
