@@ -4,7 +4,7 @@
 set -uo pipefail
 cd "$(dirname "$0")/.."
 marks="not steady_clock and not ipvs and not integration and not long"
-# Each takes more than three seconds
+# Each takes three seconds or more
 slowest=(
     tests/cli/test_{main,streams}.py tests/config/builder/test_compat_keeps.py
     tests/config/{keywords/test_every_keyword,reference/test_schema,test_convert}.py

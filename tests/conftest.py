@@ -19,9 +19,9 @@ pytest.register_assert_rewrite("support")
 pytest_plugins = ["lanes", "tiers", "support.steady_clock"]
 
 open_checkout()
-# A login has 1,024, and tests open more sockets
+# A login may usually open 1,024 files, and some tests need more
 allow_open_files(1 << 14)
-# With the 002 of many logins, lvskeeper would refuse the files that tests write
+# Many logins have the umask 002, and lvskeeper refuses files that a group may write
 os.umask(0o022)
 
 # The time of one example says more about the load of the machine, or its emulation, than about us
@@ -54,7 +54,7 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    # Only for the selected tests, because the question for ip_vs loads that module
+    # Only for the selected tests, because the check for ip_vs loads that module
     reasons: dict[tuple[bool, bool], str] = {}
     for item in items:
         root, ipvs = (item.get_closest_marker(name) is not None for name in ("root", "ipvs"))

@@ -3,9 +3,9 @@
 N files that wait for timers run side by side. Files that only compute come last: they fill the
 processor that the first VM to end leaves. A failure counts at once.
 
-With ``--repeat-after-stall``, it does not if the machine stalled during a test on the real clock:
-real VRRP routers then act as if their peer were dead. Such a test runs once more, alone, and the
-summary shows its first failure.
+When the machine stalls, real VRRP routers act as if their peer were dead. So with
+``--repeat-after-stall``, a test on the real clock that failed during a stall runs once more, alone.
+The summary shows its first failure.
 """
 
 import contextlib

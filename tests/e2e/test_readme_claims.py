@@ -293,7 +293,7 @@ def test_no_connection_fails_while_a_real_server_does_not_answer(pair):
 
 
 @pytest.mark.claim("docs/pair.md#reboot-both-directors-under-traffic")
-def test_a_handover_loses_no_request(site):
+def test_no_request_fails_during_a_handover(site):
     master, backup = site.roles()
     with contextlib.closing(Idle(site.client, VIP, WEB)) as idle:
         handover = master.host.popen(master.command_line("handover"), stdout=subprocess.DEVNULL)

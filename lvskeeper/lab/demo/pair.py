@@ -264,7 +264,7 @@ def copy_files(folder: Path) -> None:
     No step shows the scripts or the checks. On an emulated machine they take a large part of the
     CPU time, and a check that times out there would take a healthy server down.
     """
-    # Not their modes: in many clones the group may write, and the daemon would refuse the files.
+    # Copy no modes: in many clones the group may write, and the daemon would refuse the files.
     for file in CONF.iterdir():
         shutil.copyfile(file, folder / file.name)
     common = folder / "common.conf"
