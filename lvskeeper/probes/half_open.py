@@ -53,7 +53,6 @@ class HalfOpenSockets:
                 spare.pop().close()
 
 
-@final
 class HalfOpenFlow(ConnectedFlow):
     """One probe. If it reads the server's TCP options, its duration is the round-trip time."""
 

@@ -225,6 +225,8 @@ def _read_head(head: bytes) -> tuple[int, int | None, bool, bool]:
     status = _status(head)
     length, chunked = (0, False) if status in _NO_BODY or status < 200 else _framing(head)
     persistent = status >= 200 and head.startswith(b"HTTP/1.1") and not _CLOSE.search(head)
+    if chunked and any(is_length for is_length, _ in _FRAMING.findall(head)):
+        persistent = False  # RFC 9112, 6.3: its sender may mean another end than its reader
     return status, length, chunked, persistent
 
 

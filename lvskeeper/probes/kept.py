@@ -1,7 +1,8 @@
 """``keep_connection``: probes that leave their connection open, and run again on it.
 
 An idle connection stays in epoll. So it is closed as soon as the server ends it, and a probe on it
-costs only the system calls that send and receive.
+costs only the system calls that send and receive. It does not show whether the server still takes
+new connections, so from time to time a SYN precedes the probe.
 """
 
 import asyncio
@@ -12,9 +13,12 @@ from math import inf
 from time import monotonic
 from typing import Final, final
 
+from msgspec.structs import replace
+
 from lvskeeper.core.health.spec import CheckSpec, Phase
 from lvskeeper.probes.engine import Engine
 from lvskeeper.probes.errors import ProbeError
+from lvskeeper.probes.half_open import HalfOpenFlow, HalfOpenSockets
 from lvskeeper.probes.http import http_steps
 from lvskeeper.probes.http_answer import HttpProtocol
 from lvskeeper.probes.stream import READ_SIZE, Step, StreamFlow, Tools
@@ -22,6 +26,8 @@ from lvskeeper.units import Address
 
 MAX_KEPT: Final = 16_384
 """The limit of idle connections; further checks connect for each probe."""
+SYN_INTERVAL: Final = 20.0
+"""Seconds after which a probe on a kept connection also tests that the server takes new ones."""
 SWEEP_INTERVAL: Final = 2.0
 """Seconds between two searches for idle connections that no probe may use any more."""
 MAX_SWEPT: Final = 1024
@@ -38,6 +44,7 @@ class KeptFlow(StreamFlow):
         "_name",
         "_reused",
         "_reuses",
+        "accepted",
         "expiry",
         "idle",
         "opened",
@@ -56,6 +63,8 @@ class KeptFlow(StreamFlow):
         """Whether it has a connection that can take a request."""
         self.opened = self.expiry = -inf
         """When that connection was opened, and when it must be replaced."""
+        self.accepted = -inf
+        """When the server was last seen to take a new connection."""
         self._name: str | None = None
         """The connection's server name for TLS, which can differ between the URLs."""
         self._reuses = reuses
@@ -66,6 +75,12 @@ class KeptFlow(StreamFlow):
     def must_repeat(self) -> bool:
         """Whether it has ended without an answer on a kept connection; that is no result."""
         return self._reused and not self._http.answered
+
+    @property
+    def lacks_end(self) -> bool:
+        """Whether it has waited in vain for the end of a page, whose length may be wrong."""
+        timed_out = self.result is not None and self.result.phase is Phase.TIMEOUT
+        return timed_out and self._http.phase is Phase.BODY
 
     def rewind(self) -> None:
         """Prepare the next probe, after the result of this one was read."""
@@ -104,7 +119,8 @@ class KeptFlow(StreamFlow):
             self._send(self._sock, protocol, protocol.start())
             return
         self._close_idle()
-        self._name, self.opened = step.name, monotonic()
+        self._name = step.name
+        self.opened = self.accepted = monotonic()
         # Each check has its own phase, so that the connections of one start do not end together.
         interval = self.spec.reconnect_interval
         phase = hash(self.spec) % 1000 / 1000 * interval
@@ -138,6 +154,21 @@ class KeptFlow(StreamFlow):
 
 
 @final
+class SynFlow(HalfOpenFlow):
+    """The SYN before a probe of *check*. If it fails, so would a probe on a new connection."""
+
+    __slots__ = ("check",)
+
+    def __init__(
+        self, engine: Engine, key: Hashable, check: CheckSpec, sockets: HalfOpenSockets
+    ) -> None:
+        # The kept connection occupies a configured source port.
+        spec = replace(check, source=replace(check.source, port=0)) if check.source.port else check
+        super().__init__(engine, key, spec, sockets)
+        self.check: Final = check
+
+
+@final
 class KeptConnections:
     """The flows that wait for the next probe of their check."""
 
@@ -146,7 +177,29 @@ class KeptConnections:
         self._valid_from = -inf
         """Connections that were opened earlier are not used again."""
         self._valid_from_by_address: dict[Address, float] = {}
+        self._unfit: dict[CheckSpec, float] = {}
+        """Until when a check asks its server to close, because only that ends its page."""
         self._timer: asyncio.TimerHandle | None = None
+
+    def is_unfit(self, spec: CheckSpec) -> bool:
+        """Return whether the next probe of *spec* should be made as without the keyword."""
+        return bool(self._unfit) and self._unfit.get(spec, -inf) > monotonic()
+
+    def note_unfit(self, spec: CheckSpec) -> None:
+        """Note that a page of *spec* has not ended on an open connection."""
+        self._unfit[spec] = monotonic() + spec.reconnect_interval
+
+    def needs_syn(self, spec: CheckSpec) -> bool:
+        """Return whether a SYN must show first that the server of *spec* takes new connections."""
+        flow = self._flows.get(spec)
+        return flow is not None and monotonic() - flow.accepted >= SYN_INTERVAL and flow.idle
+
+    def on_syn(self, spec: CheckSpec, *, answered: bool) -> None:
+        """Note the result of that SYN. A server that stops may wait for the connection to end."""
+        if answered and (flow := self._flows.get(spec)) is not None:
+            flow.accepted = monotonic()
+        elif (flow := self._flows.pop(spec, None)) is not None:
+            flow.drop()
 
     def take(self, spec: CheckSpec, key: Hashable) -> KeptFlow | None:
         """Return the flow of *spec* for the probe *key*, if its connection may be used."""
@@ -187,6 +240,7 @@ class KeptConnections:
         """Let all next probes open new connections."""
         self._valid_from = monotonic()
         self._valid_from_by_address.clear()
+        self._unfit.clear()
 
     def close(self) -> None:
         """Close all idle connections."""

@@ -24,7 +24,7 @@ from lvskeeper.probes.engine import Engine, Flow
 from lvskeeper.probes.exchange import exchange_steps
 from lvskeeper.probes.half_open import HalfOpenFlow, HalfOpenSockets
 from lvskeeper.probes.http import http_steps
-from lvskeeper.probes.kept import MAX_KEPT, KeptConnections, KeptFlow
+from lvskeeper.probes.kept import MAX_KEPT, KeptConnections, KeptFlow, SynFlow
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.smtp import smtp_steps
 from lvskeeper.probes.stream import Step, StreamFlow, TcpFlow, Tools
@@ -175,9 +175,7 @@ class ProbeRunner(Generic[Id]):
             spec = self._marked.get(spec) or self._mark(spec, spec.way)
         match spec.kind:
             case _ if spec.reconnect_interval:
-                flow = self._kept.take(spec, probe_id) or KeptFlow(
-                    self._engine, probe_id, spec, self._tools
-                )
+                flow = self._keeping(probe_id, spec)
             case CheckKind.TCP if spec.exchange is not None or spec.proxy_header:
                 flow = self._stream(
                     probe_id, spec, exchange_steps(spec, spec.exchange or Exchange())
@@ -201,6 +199,18 @@ class ProbeRunner(Generic[Id]):
                 assert_never(spec.kind)
         self._running[probe_id] = flow
         self._engine.begin_soon(flow)
+
+    def _keeping(self, probe_id: Id, spec: CheckSpec) -> Flow:
+        """Return the next flow of a probe with ``keep_connection``."""
+        if self._kept.is_unfit(spec):
+            return self._closing(probe_id, spec)
+        if self._kept.needs_syn(spec):
+            return SynFlow(self._engine, probe_id, spec, self._half_open)
+        kept = self._kept.take(spec, probe_id)
+        return kept or KeptFlow(self._engine, probe_id, spec, self._tools)
+
+    def _closing(self, probe_id: Id, spec: CheckSpec) -> Flow:
+        return self._stream(probe_id, spec, http_steps(replace(spec, reconnect_interval=0.0)))
 
     def _mark(self, spec: CheckSpec, way: ForwardingPath) -> CheckSpec:
         """Return *spec* with the mark for *way*, and remember it."""
@@ -230,8 +240,14 @@ class ProbeRunner(Generic[Id]):
                 self._kept.put(flow)
             else:
                 flow.drop()
-                if flow.must_repeat:
+                if flow.lacks_end:
+                    self._kept.note_unfit(flow.spec)
+                    again = self._closing(probe_id, flow.spec)
+                elif flow.must_repeat:
                     again = KeptFlow(self._engine, probe_id, flow.spec, self._tools, reuses=False)
+        elif type(flow) is SynFlow:
+            self._kept.on_syn(flow.check, answered=result.ok)
+            again = self._keeping(probe_id, flow.check) if result.ok else None
         elif type(flow) is DatagramFlow and flow.truncated:
             steps = dns_steps(flow.spec, int.from_bytes(os.urandom(2)))
             again = self._stream(probe_id, flow.spec, steps)

@@ -1,9 +1,11 @@
 """``keep_connection`` against nginx, and against servers that treat connections badly."""
 
+import asyncio
 import contextlib
 import hashlib
 import itertools
 import ssl
+from functools import partial
 
 import pytest
 import pytest_asyncio
@@ -135,10 +137,11 @@ async def test_an_answer_with_a_known_end_leaves_the_connection_open(prober, sta
         OK.replace(HEAD, HEAD + b"connection: Upgrade, Close\r\n"),
         OK + BUSY,
         CHUNKED + b"\r\n",
+        CHUNKED.replace(HEAD, HEAD + b"Content-Length: 2\r\n"),
         (HEAD + b"\r\nok", CLOSE),
         (OK, CLOSE),
     ],
-    ids=["1.0", "close", "second answer", "surplus", "no length", "closes unannounced"],
+    ids=["1.0", "close", "second answer", "surplus", "both", "no length", "closes unannounced"],
 )
 async def test_other_answers_pass_on_a_connection_each(prober, start, answer):
     async with start(answer) as (server, spec):
@@ -217,6 +220,54 @@ async def test_a_new_connection_follows_the_interval_a_reload_and_a_refusal(prob
         assert server.counts == [2, 2, 3]
         await passes(prober, replace(spec, reconnect_interval=1e-6), 2)
         assert server.counts[3:] == [1, 1]
+
+
+async def test_a_syn_shows_that_the_server_takes_no_new_connections(prober, monkeypatch):
+    server = Server(OK)
+    listener = await asyncio.start_server(partial(until_closed, server), "127.0.0.1", 0)
+    spec = keeping(listener.sockets[0].getsockname()[1])
+    await passes(prober, spec, 2)
+    assert prober.first_packets == 1
+    monkeypatch.setattr(kept, "SYN_INTERVAL", 0.05)
+    await until(lambda: prober._runner._kept.needs_syn(spec))
+    await passes(prober, spec)
+    assert (prober.first_packets, server.counts) == (2, [3])
+
+    listener.close()  # as in a graceful stop, which waits for the open connections
+    await until(lambda: prober._runner._kept.needs_syn(spec))
+    assert (await prober.probe(spec)).detail == "connection refused"
+    await until(lambda: not server.open)
+
+
+async def until_closed(server, reader, writer):
+    with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError):
+        await server(reader, writer)
+
+
+@pytest.mark.parametrize(
+    ("answer", "remark"),
+    [(OK[:-1], "the page is 1 bytes shorter than its Content-Length"), (HEAD + b"\r\nok", "")],
+    ids=["too long", "missing"],
+)
+async def test_a_wrong_length_passes_as_without_the_keyword(prober, answer, remark):
+    versions = []
+
+    async def closes_if_asked(reader, writer):
+        versions.append((await reader.readuntil(b"\r\n\r\n")).split()[2])
+        writer.write(answer)
+        if versions[-1] == b"HTTP/1.1":
+            await reader.read()
+
+    async with serving(closes_if_asked) as port:
+        for _ in range(2):
+            result = await prober.probe(keeping(port, connect_timeout=0.4))
+            assert (result.phase, result.remark) == (Phase.DONE, remark)
+    assert versions == [b"HTTP/1.1", b"HTTP/1.0", b"HTTP/1.0"]
+
+
+async def test_a_page_that_stalls_fails_also_on_a_connection_of_its_own(prober):
+    async with serving(Server((OK[:-1], STALL))) as port:
+        assert (await prober.probe(keeping(port, connect_timeout=0.4))).phase is Phase.TIMEOUT
 
 
 async def test_the_connection_of_a_removed_check_is_closed(prober, monkeypatch):
