@@ -8,7 +8,7 @@ lost between IPVS and the client.
 UDP needs no reply. With UDP, only a server that has answered before can fall silent.
 """
 
-from collections.abc import Container, Hashable, Iterator
+from collections.abc import Collection, Hashable, Iterator
 from enum import Enum
 from typing import Final, Generic, NamedTuple, TypeVar, final
 
@@ -114,7 +114,7 @@ class SilenceDetector(Generic[K]):
         self._suspects: dict[K, Suspicion] = {}
 
     @property
-    def suspects(self) -> Container[K]:
+    def suspects(self) -> Collection[K]:
         """The real servers without a sign of life since their last packets."""
         return self._suspects
 
@@ -140,6 +140,10 @@ class SilenceDetector(Generic[K]):
         found.total, found.last = after, now
         found.updates += 1
         return False
+
+    def forget(self, key: K) -> None:
+        """Drop what is known of a real server, because it has left the table meanwhile."""
+        self._suspects.pop(key, None)
 
     def candidates(self, now: float) -> Iterator[K]:
         """Yield the real servers for which :meth:`on_clients` must decide."""

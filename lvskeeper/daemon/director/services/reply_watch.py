@@ -60,6 +60,8 @@ class ReplyWatch:
             for key in virtual.keys
         }
         self._known = {key: counters for key, counters in self._known.items() if key in self._names}
+        for place in [place for place in self._detector.suspects if place[0] not in self._names]:
+            self._detector.forget(place)
         self._due = {key: due for key, due in self._due.items() if key in self._names}
         self._silent = {
             place: found for place, found in self._silent.items() if place[0] in self._names
@@ -79,8 +81,11 @@ class ReplyWatch:
         traffic, replied = self._reader.traffic, False
         for name, active, counters in self._reader.read(datagrams):
             after[name] = counters
-            known = before.get(name, counters)
+            known = before.get(name)
             if known == counters:
+                continue
+            if known is None:
+                self._detector.forget((key, name))
                 continue
             old, new = traffic(known), traffic(counters)
             if new[_OUT] > old[_OUT] and (active or not streams) and (key, name) not in suspects:

@@ -98,6 +98,28 @@ async def test_a_server_and_its_service_fall_silent_and_reply_again(
 
 
 @pytest.mark.asyncio
+@pytest.mark.parametrize("leaves", ["the virtual server", "the real server"])
+async def test_what_returns_to_the_table_is_not_silent(
+    monkeypatch: pytest.MonkeyPatch, leaves: str
+) -> None:
+    site = Site(monkeypatch)
+    site.watch.follow(spec := DirectorSpec(virtual_servers=(site.virtual,)))
+    for _ in range(4):
+        await site.look()
+        site.count(ONE, 1, 2, 0, 2 * SYN, 0)
+    assert site.watch.silent(site.virtual)
+    if leaves == "the virtual server":
+        site.watch.follow(DirectorSpec())
+        site.watch.follow(spec)
+        await site.watch.find_silent_servers()
+    else:
+        site.now += UPDATE
+        site.watch.read(KEY, [])
+        await site.look()
+    assert not site.watch.silent(site.virtual)
+
+
+@pytest.mark.asyncio
 @pytest.mark.parametrize("shared", [True, False])
 async def test_replies_that_take_another_way_are_not_missed(
     monkeypatch: pytest.MonkeyPatch, *, shared: bool
