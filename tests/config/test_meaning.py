@@ -238,6 +238,10 @@ def test_a_virtual_server_with_slow_checks_is_reported_once() -> None:
     assert found.span.text == "3"
 
 
+def test_the_default_timeout_may_be_longer_than_the_interval() -> None:
+    assert codes(server("delay_loop 2\nreal_server 198.51.100.1 80 {\nTCP_CHECK {\n}\n}\n")) == []
+
+
 def test_every_url_of_a_check_takes_its_time() -> None:
     urls = "url {\npath /a\n}\nurl {\npath /b\n}\n"
     check = f"real_server 198.51.100.1 80 {{\nHTTP_GET {{\nconnect_timeout 3\n{urls}}}\n}}\n"

@@ -27,7 +27,6 @@ from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.units import format_count
 
 DELAY_LOOP: Final = 60.0
-CONNECT_TIMEOUT: Final = 5.0
 MYSQL: Final = 3306
 IGNORE_WEIGHTS: Final = frozenset({"rr", "lc", "dh"})
 """Schedulers that treat all weights above 0 alike."""
@@ -125,7 +124,8 @@ def _slow(
         longest = check.misc_timeout or loop
     else:
         timeout = check.connect_timeout or settings.connect_timeout or server.connect_timeout
-        longest = (timeout or CONNECT_TIMEOUT) * _requests(check)
+        # The default is no mistake: with a shorter timeout, a server that is merely full fails.
+        longest = timeout * _requests(check) if timeout else 0.0
     return (longest, loop) if longest > loop else None
 
 
