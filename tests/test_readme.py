@@ -73,7 +73,7 @@ def test_the_figures_match_the_page_on_performance() -> None:
 def test_the_error_of_check_is_as_shown(tmp_path, monkeypatch, capsys) -> None:
     """tests/e2e/test_first_configuration.py compares the other output."""
     (block,) = re.findall(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)
-    (tmp_path / "lvskeeper.conf").write_text(block.replace("delay_loop 5", "delay_loop 5s"))
+    (tmp_path / "lvskeeper.conf").write_text(block.replace("delay_loop 2", "delay_loop 2s"))
     monkeypatch.chdir(tmp_path)
     (step,) = [step for step in steps_of(README) if " check " in step.command]
     assert main([*step.command.split()[1:], "--elsewhere"]) == ExitStatus.CONFIG

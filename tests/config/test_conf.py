@@ -62,6 +62,6 @@ def test_the_services_of_synproxy_are_defended_in_both_families() -> None:
 def test_first_example_is_what_it_looks_like() -> None:
     (server,) = config_of("first.conf").virtual_servers
     assert (server.lb_algo, server.lb_kind.method, server.protocol) == ("wlc", "FNAT", "TCP")
-    assert server.delay_loop == 5.0
+    assert (server.delay_loop, server.retry) == (2.0, 0)
     assert [one.port for one in server.real_servers] == [80, 80]
-    assert all(one.settings.checks[0].kind == "TCP_CHECK" for one in server.real_servers)
+    assert all(one.settings.checks[0].kind == "HTTP_GET" for one in server.real_servers)

@@ -355,7 +355,7 @@ def test_what_compat_leaves_out_stays_as_a_comment(
 ) -> None:
     source = tmp_path / "a.conf"
     text = (ROOT / "conf/first.conf").read_text()
-    source.write_text(text.replace("    delay_loop 5", "  delay_loop soon\n  odd {\n a b\n }"))
+    source.write_text(text.replace("    delay_loop 2", "  delay_loop soon\n  odd {\n a b\n }"))
     assert run(source, "--to", form) == ExitStatus.CONFIG
     assert run(source, "--to", form, "--compat", "keepalived") == ExitStatus.OK
     output = capsys.readouterr()
@@ -372,7 +372,7 @@ def test_words_that_compat_passes_over_are_left_out(
 ) -> None:
     source = tmp_path / "a.conf"
     text = (ROOT / "conf/first.conf").read_text()
-    source.write_text(text.replace("    delay_loop 5", "  alpha off\n  omega 1\n  delay_loop 5"))
+    source.write_text(text.replace("    delay_loop 2", "  alpha off\n  omega 1\n  delay_loop 5"))
     assert run(source, "--compat", "keepalived") == ExitStatus.OK
     made = tmp_path / "b.yaml"
     made.write_text(capsys.readouterr().out)
