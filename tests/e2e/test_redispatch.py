@@ -91,6 +91,21 @@ async def probes_stay_unseen(service, daemon, _lab):
     return visits
 
 
+async def restarts_in_turn(service, daemon, _lab):
+    """Each server is back long before its next check, which would leave no server."""
+    loop = asyncio.get_running_loop()
+    for number, server in enumerate(service.servers):
+        loop.call_later(0.5 + 2 * number, server.fail, "refuses")
+        loop.call_later(1.2 + 2 * number, server.recover)
+    visits = await service.visits(7)
+    assert len(events(daemon, service, "real_server_suspect")) >= 3, str(visits)
+    assert 1 in {visit.server for visit in visits[-15:]}
+    if service.keyword:
+        return served(visits)
+    assert sum(visits.errors.values()) <= 6, str(visits)
+    return visits
+
+
 def test_no_new_connection_fails_when_a_real_server_dies(tmp_path):
     play(tmp_path, [
         (Service("NAT", "lb_algo wlc"), moves("silent")),
@@ -106,6 +121,33 @@ def test_no_new_connection_fails_when_a_real_server_dies(tmp_path):
         (Service("NAT", check=PASSING_CHECK), all_refuse),
         (Service("NAT", check=PASSING_CHECK), probes_stay_unseen),
     ])  # fmt: skip
+
+
+def test_the_servers_restart_one_by_one(tmp_path):
+    play(tmp_path, [
+        (Service("FNAT", "lb_algo wlc"), restarts_in_turn),
+        (Service("NAT", "retry 0\ndelay_loop 2"), restarts_in_turn),
+        (Service("NAT", "lb_algo wlc", keyword=""), restarts_in_turn),
+    ])  # fmt: skip
+
+
+def test_a_closed_port_of_a_group_costs_only_its_own_clients(tmp_path):
+    first, second = Service("NAT", check=PASSING_CHECK), Service("NAT", check=PASSING_CHECK)
+    group = f"virtual_server_group both {{\n{first.vip} 8000\n{first.vip} 8001\n}}\n"
+    block = first.text().replace(f"{first.vip} 8000", "group both").replace(" 8000 {", " 0 {")
+    first.text, second.text = (lambda: group + block), (lambda: "")
+
+    async def closes(service, daemon, _lab):
+        visits = served(await service.visits_after_failure("refuses"))
+        (suspect,) = daemon.events("real_server_suspect")
+        assert suspect.fields["reason"] == "port 8000: connection refused"
+        assert 1 in {visit.server for visit in served(await second.visits(1), limit=0.5)}
+        return visits
+
+    async def stays(_service, _daemon, _lab):
+        return "it has served"
+
+    play(tmp_path, [(first, closes), (second, stays)])
 
 
 @pytest.mark.long

@@ -169,6 +169,7 @@ class Service:
     greets: bool = False
     check: str = ""
     """The check of each real server, instead of the usual one."""
+    keyword: str = "redispatch"
     servers_ipv6: bool | None = None
     number: int = 0
     servers: list = field(default_factory=list)
@@ -195,8 +196,9 @@ class Service:
         words = [self.method, *self.lines.split("\n"), "IPv6" * self.ipv6, "greets" * self.greets]
         return f"{', '.join(filter(None, words))} (port {self.port})"
 
-    def text(self, more="redispatch"):
-        """Return its block, with the lines *more*; its own lines replace the usual ones."""
+    def text(self, more=None):
+        """Return its block, with the lines *more* for its keyword; its own lines replace others."""
+        more = self.keyword if more is None else more
         kind = "TCP_CHECK {" if self.greets else "HTTP_GET {\nurl {\npath /check\n}"
         check = self.check or f"{kind}\nconnect_timeout 3\n}}"
         usual = ("lb_algo rr", "delay_loop 6", "retry 1", "delay_before_retry 1")

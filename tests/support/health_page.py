@@ -11,7 +11,8 @@ _INTRO: Final = """\
 Quorum, hysteresis, sorry server, weights, `alpha`, `omega`, `inhibit_on_failure`,
 FIFOs and mails work as in keepalived 2.2.7. So do the checks: `connect_timeout` begins again with
 each wait for data, so a slow page or mail server stays up (`check_timeout` limits the whole check).
-A page of a wrong length is only logged.
+A page of a wrong length is only logged. Between the checks, a server that refuses clients gets
+weight 0 as a [suspect](redispatch.md#suspects); keepalived goes on sending it clients.
 
 | What | keepalived | lvskeeper |
 | --- | --- | --- |

@@ -224,13 +224,14 @@ _HTTP: Final = (
     define.flag(
         "keep_connection",
         "Use HTTP/1.1, and keep the connection for the next probes. A probe that gets no answer "
-        "on a kept connection is repeated on a new one at once.",
+        "on a kept connection is repeated on a new one at once. The connection occupies a worker "
+        "of a server that has one for each connection.",
     ),
     define.value(
         "reconnect_interval",
         "SECONDS",
         "With `keep_connection`: how often to open a new connection anyway. That finds a server "
-        "that accepts no more connections, or whose certificate has changed.",
+        "whose certificate has changed.",
         _SECONDS,
         default="60 times delay_loop, at most 300",
     ),

@@ -26,7 +26,6 @@ These rules are lvskeeper's own:
 """
 
 from enum import Enum
-from errno import ECONNREFUSED
 from math import inf
 from typing import Final, TypeAlias, final
 
@@ -136,7 +135,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     phase: float = 1.0
     """The part of ``delay_loop``, above 0 and at most 1, after which the second cycle starts.
 
-    It spreads checks that start together.
+    It spreads checks that start together, and keeps the schedule after an early probe.
     """
     offset: float = 0.0
     """Its offset among checks that start together, from 0 to 1."""
@@ -168,10 +167,6 @@ class Checker(msgspec.Struct, eq=False, gc=False):
     """When the latest result arrived; minus infinity before the first."""
     since: float = -inf
     """When the state was entered; minus infinity while it is unknown."""
-    hurried: bool = False
-    """Whether probes that get ECONNREFUSED are retried without a pause until the check decides."""
-    refused_at: float | None = None
-    """When a probe was last brought forward because the server refused a client."""
     cause: str = ""
     remedy: str = ""
     """Why the server fails, and what to do, if the caller has found out; reset by a success."""
@@ -213,17 +208,16 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         if not self.in_flight:
             self.due = due if self.due <= now else min(self.due, due)
 
-    def hurry(self, now: float) -> bool:
-        """Note that the server has refused clients; return whether to probe at once.
+    @property
+    def may_start_early(self) -> bool:
+        """Whether a probe beside the schedule would use up no retry, and come sooner than it."""
+        return not (self.failed or self.in_flight or self.fresh)
 
-        If the last probe failed with another error, the retry delay stays, because a port scan
-        causes refusals too.
-        """
-        if self.failed and self.last is not None and self.last.errno != ECONNREFUSED:
-            return False
-        if self.up:
-            self.hurried, self.refused_at = True, now
-        return True
+    def start_early(self, now: float) -> None:
+        """Make an extra probe due *now*; the next scheduled one keeps its time."""
+        if self.due > now:
+            self.phase = min(1.0, (self.due - now) / self.spec.delay_loop)
+            self.due = now
 
     def on_silence(self, now: float) -> list[CheckSilent]:
         """Change to unknown, and return that once, after three intervals without any result."""
@@ -262,7 +256,6 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         self.last_at = self.updated = now
         self.answers = True
         self.failed = self.quiet = self.broken = 0
-        self.hurried = False
         self.due = max(now, self.started + spec.delay_loop * self.phase)
         self.phase = 1.0
         return True
@@ -368,10 +361,7 @@ class Checker(msgspec.Struct, eq=False, gc=False):
         attempts = 1 if untested else 1 + self.spec.retry
         self.failed += 1
         if self.failed < attempts:
-            # Any client can cause a refusal, so skip the delay only if the probe itself was
-            # refused.
-            self.hurried &= result.errno == ECONNREFUSED
-            self.due = now if self.hurried else now + self.spec.delay_before_retry
+            self.due = now + self.spec.delay_before_retry
             return [CheckFailed(result, self.failed, attempts)]
         made = self.failed
         if self.spec.damping is not None:
@@ -395,6 +385,5 @@ class Checker(msgspec.Struct, eq=False, gc=False):
             self.since = now
 
     def _next_cycle(self, now: float) -> None:
-        self.hurried = False
         self.due = max(now, self.started + self.spec.delay_loop * self.phase)
         self.phase = 1.0

@@ -186,6 +186,13 @@ class Pool(Generic[K]):
         return self._backups_serve
 
     @property
+    def has_standby(self) -> bool:
+        """Whether a sorry or backup server would take over if all that serve went down."""
+        if self._has_ready_backup() and not self._backups_serve:
+            return True
+        return self._sorry and self.is_served
+
+    @property
     def is_served(self) -> bool:
         """Whether clients may come: there is a quorum, or the backup servers serve."""
         return self._has_quorum or self._backups_serve
@@ -371,6 +378,11 @@ class Pool(Generic[K]):
             return [QuorumLost(weight, self.lose_below)]
         return []
 
+    def _has_ready_backup(self) -> bool:
+        return any(
+            server.backup and server.up and server.weight for server in self._servers.values()
+        )
+
     def _update_backups(self) -> list[BackupsServe | BackupsRest]:
         before = self._backups_serve
         if not (self._has_backups or before):
@@ -378,9 +390,7 @@ class Pool(Generic[K]):
         others = [server for server in self._servers.values() if not server.backup]
         down = sum([not server.up for server in others])
         needed = not self._has_quorum or down * 100 >= self._threshold * len(others)
-        ready = any(
-            server.backup and server.up and server.weight for server in self._servers.values()
-        )
+        ready = self._has_ready_backup()
         self._backups_serve = needed and ready
         for server in self._servers.values():
             server.served = server.up and (server.served or server.backup is self._backups_serve)

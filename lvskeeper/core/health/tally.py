@@ -33,8 +33,8 @@ class ProbeTally:
 
     def __init__(self) -> None:
         self.kinds: dict[CheckKind, KindTally] = {}
-        self.hurried = 0
-        """How often the checks of a server were brought forward because it refused clients."""
+        self.after_refusals = 0
+        """How often a server was probed at once because it had refused a client."""
 
     def note(self, kind: CheckKind, result: ProbeResult) -> None:
         """Count a probe."""

@@ -1,1 +1,1 @@
-"""``redispatch``: new connections reach another real server when theirs does not answer."""
+"""Keeps new connections away from a real server that does not accept them, and moves them."""

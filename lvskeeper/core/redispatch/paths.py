@@ -47,9 +47,13 @@ class Embedded(NamedTuple):
         """Return its source address (*end* 0) or its destination address (1)."""
         return self._field(_SOURCE_OFFSET[self.size] + end * self.size, self.size)
 
+    def port(self, end: int) -> str:
+        """Return its source port (*end* 0) or its destination port (1)."""
+        return self._field(HEADER_SIZE[self.size] + 2 * end, 2)
+
     def endpoint(self, end: int) -> str:
         """Return the address and the port of its source (*end* 0) or its destination (1)."""
-        return f"{self.address(end)} . {self._field(HEADER_SIZE[self.size] + 2 * end, 2)}"
+        return f"{self.address(end)} . {self.port(end)}"
 
     @property
     def ports(self) -> str:
@@ -118,8 +122,27 @@ class Path(NamedTuple):
         endpoint = f"{address} . inet_service"
         return f"type {endpoint} . {endpoint}" + f" . {address}" * (self.method is not Method.NAT)
 
+    @property
+    def served_name(self) -> str:
+        """The set of its servers that have lately answered a client."""
+        return self.set_name.replace("pending", "served")
+
+    @property
+    def served_type(self) -> str:
+        """The declaration of that set's key."""
+        if self.method is Method.TUN:
+            return f"typeof {self.server_key(HEADER_SIZE[self.server_size])}"
+        return f"type {ADDRESS_TYPE[self.size]} . inet_service"
+
+    def server_key(self, start: int = 0) -> str:
+        """Return that set's key for the packet that proves the answer; *start* is for tunnels."""
+        ip = IP[self.server_size]
+        if self.method is Method.TUN:
+            return f"{ip} daddr . {Embedded(self.size, start).port(1)}"
+        return f"{ip} saddr . tcp sport" if self.translates else f"rt {ip} nexthop . tcp dport"
+
     def key(self, *, reply: bool = False) -> str:
-        """Return that set's key for a packet of the client, or for the server's *reply*."""
+        """Return the key of a SYN for a packet of the client, or for the server's *reply*."""
         ip = IP[self.size]
         client, other = f"{ip} saddr . tcp sport", f"{ip} daddr . tcp dport"
         if reply:
@@ -130,7 +153,7 @@ class Path(NamedTuple):
         return f"{client} . {other} . {last}"
 
     def tunnel_key(self, start: int) -> str:
-        """Return that set's key for a packet that begins at the byte *start* of a tunnel's."""
+        """Return the key of a SYN for a packet that begins at the byte *start* of a tunnel's."""
         inner = Embedded(self.size, start)
         server = f"{IP[self.server_size]} daddr"
         return f"{inner.address(0)} . {inner.ports} . {inner.address(1)} . {server}"

@@ -5,6 +5,7 @@ number 0. For services with ``redispatch`` it does more:
 
 - It keeps each SYN in a set, until the server's SYN-ACK passes, or with DR and TUN the client's
   ACK. Other packets prove nothing, because clients repeat their data to a dead server.
+- It notes when each server has last answered a client in that way.
 - It drops the first refusal of each connection, so that the client repeats its SYN. The second one
   passes, or clients would hang where all servers refuse.
 
@@ -139,6 +140,7 @@ class Table:
         for path in self._paths:
             # Ended elements count for the size until the kernel collects them.
             self._timed_set(path.set_name, path.set_type, PENDING_TIMEOUT, " gc-interval 250ms;")
+            self._timed_set(path.served_name, path.served_type, PENDING_TIMEOUT)
             if path.method is Method.NAT:
                 self._endpoint_set("nat_servers", path.size, watched.servers)
             elif path.method is Method.TRACKED:
@@ -218,7 +220,7 @@ class Table:
         for path, match, start in tunnels:
             inner, key = Embedded(path.size, start), path.tunnel_key(start)
             packet = f"meta nfproto ipv{DIGIT[path.server_size]} {match} {inner.is_tcp}"
-            yield f"{packet} {inner.flags} & 0x14 == 0x10 {_end_element(path, key)}"
+            yield f"{packet} {inner.flags} & 0x14 == 0x10 {_end_element(path, key, start)}"
             yield (
                 f"{packet} {inner.flags} & 0x12 == 0x02 "
                 f"{inner.endpoint(1)} @raw_services{DIGIT[path.size]} "
@@ -312,8 +314,11 @@ def _belongs_to(path: Path) -> str:
     return f"{destination} @{'nat_servers' if path.method is Method.NAT else 'services'}{digit}"
 
 
-def _end_element(path: Path, key: str) -> str:
-    return f"{key} @{path.set_name} update @{path.set_name} {{ {key} {_ANSWERED} }}"
+def _end_element(path: Path, key: str, start: int = 0) -> str:
+    return (
+        f"{key} @{path.set_name} update @{path.set_name} {{ {key} {_ANSWERED} }} "
+        f"update @{path.served_name} {{ {path.server_key(start)} }}"
+    )
 
 
 def _drop_first(client: str, name: str) -> str:

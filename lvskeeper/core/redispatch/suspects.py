@@ -1,209 +1,458 @@
-"""Decides which real servers to probe because clients wait for them, and which get weight 0.
+"""Decides when to probe a real server because its clients fail, and when to try it again.
 
-An unanswered SYN of a client only starts a probe: packets get lost, and with DR and TUN a slow or
-forged client looks the same. A server that fails the probe is *unresponsive*. In a virtual server
-it is then a *suspect* and has weight 0, unless that would leave no server.
+A refused client or an unanswered SYN only starts a probe: the server may limit that one client,
+packets get lost, and with DR and TUN a slow or forged client looks the same. A server that fails
+the probe is *unresponsive*, and :mod:`.weights` decides whether that makes it a suspect. Whether it
+is up or down is left to its checks, whose retries keep their pauses.
 
-Each server is probed once in advance. Until it has answered, it cannot be unresponsive, because a
-firewall may admit its clients and not the director. That probe also measures the round trip.
+It stays unresponsive until it answers a probe, a check or a client. If its :class:`Budget` has no
+probe left, it gets a *trial* instead: it takes clients again, until one of them fails.
+
+A server that has never answered the director cannot be unresponsive, because a firewall may admit
+only its clients. With ``redispatch``, each server is probed in advance, which measures the path.
 """
 
 import heapq
-from collections.abc import Callable, Collection, Hashable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
+from errno import ECONNREFUSED
 from itertools import count
 from math import ceil, inf
-from typing import Final, Generic, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, Protocol, final
 
 from msgspec import Struct
 
-from lvskeeper.core.health.pool import Serving, Share
-
-K = TypeVar("K", bound=Hashable)
+from lvskeeper.core.health.checker import Checker
+from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, Phase, ProbeResult, Source
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch.budget import Budget
+from lvskeeper.core.redispatch.weights import Suspicion
 
 MIN_ANSWER_TIMEOUT: Final = 0.1
 """Seconds that a SYN waits for its answer, or two round trips if that is longer."""
 MAX_ANSWER_TIMEOUT: Final = 2.0
-MAX_PROBE_DELAY: Final = 0.3
-"""Seconds. The probe of a far server begins before its answer to the client is overdue."""
-MIN_PROBE_INTERVAL: Final = 0.2
-"""Seconds from an answered probe to the next, however many clients seem to wait."""
-RETURN_INTERVAL: Final = 0.5
-"""Seconds between two probes of an unresponsive server."""
+ACK_TIMEOUT: Final = 0.25
+"""Seconds. The least wait with DR and TUN, where it includes the round trip of the client."""
+BACKOFF: Final = 4
+"""Factor by which each unanswered probe lengthens the timeout, in case the path has slowed."""
 FIRST_PROBE_INTERVALS: Final = (1.0, 5.0, 20.0, 60.0)
 """Seconds between the probes of a server that has never answered; the last one repeats."""
 SYNS: Final = 3
-"""SYNs of one probe, unless an earlier one is answered."""
-SYN_INTERVAL: Final = 0.07
-"""Seconds between them."""
+"""SYNs of a probe that can make a suspect, unless an earlier one is answered."""
+MIN_SYN_INTERVAL: Final = 0.07
+"""Seconds between them, or more than a round trip if that is longer."""
+KERNEL_SYN_INTERVAL: Final = 1.0
+"""Seconds after which the kernel repeats a SYN."""
 MAX_PROBES: Final = 64
 """Probes at a time. Those in advance get half of them."""
+
+_STEP: Final = MIN_ANSWER_TIMEOUT / 2
+_TICK: Final = 0.02
+"""Seconds by which two times of the kernel may be wrong."""
+
+
+class Target(NamedTuple):
+    """What a probe asks: a port of a server, reached as its checks reach it."""
+
+    server: DestKey
+    source: Source
+    way: ForwardingPath | None
+
+
+class Servers(Protocol):
+    """The real servers that the targets stand for."""
+
+    def is_up(self, target: Target) -> bool:
+        """Return whether one of them is up."""
+
+    def checkers(self, target: Target) -> Iterable[Checker]:
+        """Return their checks that open a connection to their address."""
+
+    def scheduled_connections(self, port: DestKey) -> int:
+        """Return the part of the budget that the checks of *port* need."""
+
+    def neighbours(self, targets: Collection[Target]) -> Iterable[Target]:
+        """Return the other targets in the virtual servers of *targets*."""
+
+
+class Probe(NamedTuple):
+    """A probe to start."""
+
+    target: Target
+    timeout: float
+    """Seconds to wait for an answer after its last SYN."""
+    syns: int = 1
+    interval: float = 0.0
+    """Seconds between its SYNs."""
 
 
 @final
 class ProbeState(Struct, gc=False):
-    """What the probes have shown of one server."""
+    """What the probes have shown of one target."""
 
     round_trip: float | None = None
     """Seconds; ``None`` until it has answered."""
-    unresponsive_since: float | None = None
     failure: str = ""
     """Why the last probe failed; empty if it did not."""
     failures: int = 0
     """Probes that have failed in a row."""
+    timeouts: int = 0
+    """Probes in a row that have got neither an answer nor a refusal."""
     began: float = -inf
-    """When the last probe with a result began."""
+    """When the last probe with a result, or the last trial, began."""
+    served: float = -inf
+    """When it was last seen to answer a client."""
     next_probe: float = -inf
-    """The earliest time of the next probe."""
+    """When the next probe in advance is due."""
 
     @property
     def answer_timeout(self) -> float:
         """Seconds that a SYN may wait, in steps so that probes share their timers."""
         if self.round_trip is None:
             return MAX_ANSWER_TIMEOUT
-        steps = max(1, ceil(2 * self.round_trip / MIN_ANSWER_TIMEOUT))
-        return min(steps * MIN_ANSWER_TIMEOUT, MAX_ANSWER_TIMEOUT)
-
-
-class Probe(NamedTuple, Generic[K]):
-    """A probe to start."""
-
-    server: K
-    timeout: float
-    """Seconds to wait for an answer after its last SYN."""
+        timeout = ceil(2 * self.round_trip / _STEP) * _STEP
+        return min(max(timeout, MIN_ANSWER_TIMEOUT), MAX_ANSWER_TIMEOUT)
 
 
 @final
-class Suspects(Generic[K]):
-    """The probes of all servers with ``redispatch``. Its work grows only with those that fail."""
+class Failure(Struct, gc=False):
+    """A target from its first failed probe until it answers again."""
 
-    def __init__(self) -> None:
-        self.servers: dict[K, ProbeState] = {}
-        """For reading only."""
-        self.unresponsive: set[K] = set()
-        """For reading only."""
-        self._running: dict[K, float] = {}
+    suspicion: Suspicion
+    checkers: tuple[Checker, ...]
+    """The checks that connect to its port."""
+    tried: float
+    """When it last failed, or was last tried."""
+    next_try: float
+    lasting_from: float = inf
+    """When its suspicion will become a lasting one."""
+    checked_early: bool = False
+
+
+@final
+class Suspects:
+    """The probes of all servers. Its work grows only with those that fail."""
+
+    def __init__(self, servers: Servers) -> None:
+        self.states: dict[Target, ProbeState] = {}
+        self.failing: dict[Target, Failure] = {}
+        """The unresponsive targets, and those that have since gone down or got a trial."""
+        self.unresponsive: dict[Target, Suspicion] = {}
+        self.changes = 0
+        """How often :attr:`unresponsive` has changed. These four are for reading only."""
+        self._servers = servers
+        self._budgets: dict[DestKey, Budget] = {}
+        self._running: dict[Target, float] = {}
         """When each running probe began."""
-        self._urgent: dict[K, None] = {}
-        """The servers with waiting clients, and the unresponsive ones, in their turn."""
-        self._unknown: list[tuple[float, int, K]] = []
-        """A heap of the servers that have never answered, by the time of their next probe."""
+        self._first: dict[Target, None] = {}
+        self._again: dict[Target, None] = {}
+        """The targets that wait for a probe: because of a client, and because they are failing."""
+        self._unknown: list[tuple[float, int, Target]] = []
+        """A heap of the targets that have never answered, by the time of their next probe."""
         self._numbers = count()
+        self._in_advance: Collection[Target] = ()
+        self._just_failed: set[Target] = set()
+        """Targets that have just failed, so that their neighbours are needed."""
+        self._checks: dict[CheckSpec, None] = {}
 
-    def follow(self, servers: Collection[K], now: float) -> None:
-        """Continue with *servers*; what is known of them stays."""
-        known, self.servers = self.servers, {}
-        for server in servers:
-            self.servers[server] = known.get(server) or ProbeState()
-            if server not in known:
-                self._probe_in_advance(server, now)
-        self.unresponsive.intersection_update(self.servers)
-        self._urgent = {server: None for server in self._urgent if server in self.servers}
-
-    def on_up(self, server: K, now: float) -> None:
-        """Note that checks have brought *server* up."""
-        if (state := self.servers.get(server)) is not None and state.round_trip is None:
-            state.failures = 0
-            self._probe_in_advance(server, now)
-
-    def on_waiting(self, server: K, sent: float, now: float) -> None:
-        """Note that a SYN which left for *server* at the time *sent* has no answer yet."""
-        state = self.servers[server]
-        if sent > state.began and now - sent >= min(state.answer_timeout, MAX_PROBE_DELAY):
-            self.on_refusal(server)
-
-    def on_refusal(self, server: K) -> None:
-        """Note that *server* has refused a client."""
-        if self.servers[server].round_trip is not None and server not in self._running:
-            self._urgent[server] = None
-
-    def take_due(self, now: float, is_up: Callable[[K], bool]) -> list[Probe[K]]:
-        """Return the probes to start. A server that is down is left to its checks."""
-        due = []
-        for server in self._due(now):
-            state = self.servers[server]
-            if is_up(server):
-                self._running[server] = now
-                due.append(Probe(server, state.answer_timeout))
+    def follow(
+        self, in_advance: Collection[Target], exists: Callable[[Target], bool], now: float
+    ) -> None:
+        """Continue after a reload; what is known of the targets that still exist stays."""
+        before, self._in_advance = self._in_advance, in_advance
+        self.states = {target: state for target, state in self.states.items() if exists(target)}
+        for target in in_advance:
+            state = self.states.setdefault(target, ProbeState())
+            if target not in before and state.round_trip is None:
+                self._probe_in_advance(target, now)
+        for target, failure in list(self.failing.items()):
+            if target in self.states:
+                failure.checkers = self._checkers_of_port(target)
             else:
-                self._clear(server, state)
-        return due
+                self._end_failure(target)
+        self._first = {target: None for target in self._first if target in self.states}
+        self._just_failed.intersection_update(self.states)
+        ports = {target.server for target in self.states}
+        self._budgets = {port: found for port, found in self._budgets.items() if port in ports}
+        self.changes += 1
 
-    def _due(self, now: float) -> Iterator[K]:
+    def on_up(self, target: Target, now: float) -> None:
+        """Note that checks have brought a server of *target* up."""
+        if target in self._in_advance and (state := self.states[target]).round_trip is None:
+            state.failures = 0
+            self._probe_in_advance(target, now)
+
+    def on_failed_check(self, target: Target) -> None:
+        """Note that a check of a server of *target* has failed."""
+        self._just_failed.add(target)
+        if target in self.unresponsive and not self._servers.is_up(target):
+            self._withdraw(target)
+
+    def on_refusal(self, target: Target, now: float) -> bool:
+        """Note that *target* has refused a client; return whether that asks for a probe."""
+        state = self.states.setdefault(target, ProbeState())
+        if target in self.unresponsive or target in self._running or target in self._first:
+            return False
+        if not self._servers.is_up(target):
+            return False
+        if (failure := self.failing.get(target)) is not None:
+            self._suspect(target, failure, now)  # its trial has failed
+            return False
+        if state.round_trip is None and not any(
+            checker.answers for checker in self._checkers_of_port(target)
+        ):
+            return False
+        if not self._budget(target).admits_client(now):
+            return False
+        self._first[target] = None
+        return True
+
+    def is_unexplained(self, target: Target, sent: float) -> bool:
+        """Return whether *target* has given no sign since a SYN left for it at the time *sent*."""
+        state = self.states[target]
+        return sent > max(state.began, state.served - (state.round_trip or 0.0) - _TICK)
+
+    def on_served(self, target: Target, at: float) -> None:
+        """Note that *target* has answered a client at the time *at*."""
+        self.states[target].served = at
+        if (failure := self.failing.get(target)) and at > failure.tried + _TICK:
+            self._end_failure(target)
+
+    def on_waiting(self, target: Target, sent: float, now: float, *, direct: bool) -> None:
+        """Note that a SYN which left at *sent* has no answer; *direct* means DR or TUN."""
+        timeout = max(self.states[target].answer_timeout, ACK_TIMEOUT if direct else 0.0)
+        if now - sent >= timeout and self.is_unexplained(target, sent):
+            self.on_refusal(target, now)
+
+    def is_decided(self, target: Target, sent: float, now: float) -> bool:
+        """Return whether no probe will follow from a SYN that left at *sent*."""
+        state = self.states[target]
+        if state.round_trip is None or sent < state.began:
+            return now - sent >= MIN_ANSWER_TIMEOUT
+        probing = target in self._running or target in self._first
+        return now - sent >= state.answer_timeout and not probing
+
+    def on_no_server_left(self, target: Target, now: float) -> None:
+        """Begin the checks of *target* now, because a sorry or backup server waits for them.
+
+        With a strict budget, the server could not return as quickly.
+        """
+        failure = self.failing.get(target)
+        if failure and not failure.checked_early and not self._budget(target).is_strict:
+            failure.checked_early = True
+            self._check(target, [checker for checker in failure.checkers if checker.up], now)
+
+    def review(self, now: float) -> None:
+        """End the failures that checks have disproved, and try the other failing targets again."""
+        failed, self._just_failed = self._just_failed, set()
+        for target in self._servers.neighbours(failed) if failed else ():
+            if (failure := self.failing.get(target)) is not None:
+                soonest = failure.tried + self._budget(target).pause(0.0)
+                failure.next_try = min(failure.next_try, soonest)
+            elif not self._servers.is_up(target):
+                self._check(target, self._refused_checkers(target), now)
+        for target, failure in list(self.failing.items()):
+            if _has_passed(failure):
+                self._end_failure(target)
+                continue
+            if failure.next_try <= now and target not in self._running:
+                self._try_again(target, failure, now)
+            if failure.lasting_from <= now and target in self.unresponsive:
+                self._suspect(target, failure, now)
+
+    def take_checks(self) -> list[CheckSpec]:
+        """Return the checks to run at once, beside their schedule."""
+        checks, self._checks = self._checks, {}
+        return list(checks)
+
+    def take_probes(self, now: float) -> list[Probe]:
+        """Return the probes to start."""
+        probes = []
+        for target in self._due(now):
+            state = self.states[target]
+            if not self._servers.is_up(target):
+                continue
+            if self._budget(target).spend(1, now):
+                self._running[target] = now
+                probes.append(_probe(target, state, decides=target not in self.unresponsive))
+            elif target in self.unresponsive:
+                state.began = now
+                self._withdraw(target)  # its trial
+            else:
+                self._repeat_in_advance(target, state, now)
+        return probes
+
+    def _learns_from_check(self, target: Target, state: ProbeState, now: float) -> bool:
+        """Let a check stand in for the probe in advance, to save a strict budget for failures."""
+        if not (self._budget(target).is_strict and (checkers := self._checkers_of_port(target))):
+            return False
+        passed = [
+            checker.last.elapsed
+            for checker in checkers
+            if checker.last is not None and checker.last.ok
+        ]
+        state.round_trip = min(passed, default=None)
+        self._repeat_in_advance(target, state, now)
+        return True
+
+    def _due(self, now: float) -> Iterator[Target]:
         # Clients wait for the first probe of a server, and not for the later ones.
-        for server in sorted(self._urgent, key=self.unresponsive.__contains__):
-            if len(self._running) >= MAX_PROBES:
-                return
-            if self.servers[server].next_probe <= now:
-                del self._urgent[server]
-                yield server
+        for queue in (self._first, self._again):
+            while queue and len(self._running) < MAX_PROBES:
+                del queue[target := next(iter(queue))]
+                if target not in self._running:
+                    yield target
         while self._unknown and self._unknown[0][0] <= now and len(self._running) < MAX_PROBES // 2:
-            due, _, server = heapq.heappop(self._unknown)
-            state = self.servers.get(server)
-            if state and state.next_probe == due and server not in self._running:
-                yield server
+            due, _, target = heapq.heappop(self._unknown)
+            if target not in self._in_advance or target in self._running:
+                continue
+            state = self.states[target]
+            unknown = state.next_probe == due and state.round_trip is None
+            if unknown and not self._learns_from_check(target, state, now):
+                yield target
 
-    def on_answer(self, server: K, round_trip: float, now: float) -> None:
-        """Note that *server* has answered its probe."""
-        if (state := self._end_probe(server)) is None:
+    def on_result(self, target: Target, result: ProbeResult, now: float) -> None:
+        """Process the result of the probe of *target*."""
+        began = self._running.pop(target)
+        if (state := self.states.get(target)) is None:
+            return  # a reload has removed it
+        if result.phase is Phase.INTERNAL:  # it says nothing about the server
+            self._repeat_in_advance(target, state, now)
             return
-        before = round_trip if state.round_trip is None else state.round_trip
-        state.round_trip = before + (round_trip - before) / 4
-        state.next_probe = now + MIN_PROBE_INTERVAL
-        self._clear(server, state)
-
-    def on_failure(self, server: K, reason: str, now: float) -> None:
-        """Note that *server* has refused its probe, or has not answered it."""
-        if (state := self._end_probe(server)) is None:
-            return
-        state.failure, state.failures = reason, state.failures + 1
-        if state.round_trip is not None and state.unresponsive_since is None:
-            state.unresponsive_since = now
-            self.unresponsive.add(server)
-        self._repeat(server, state, now)
-
-    def on_error(self, server: K, now: float) -> None:
-        """Note that the director could not send the probe, which says nothing about *server*."""
-        del self._running[server]
-        if (state := self.servers.get(server)) is not None:
-            self._repeat(server, state, now)
-
-    def _end_probe(self, server: K) -> ProbeState | None:
-        """Return the state of *server*; ``None`` if a reload has removed it meanwhile."""
-        began, state = self._running.pop(server), self.servers.get(server)
-        if state is not None:
-            state.began = began
-        return state
-
-    def _repeat(self, server: K, state: ProbeState, now: float) -> None:
-        if state.round_trip is None:
-            step = min(max(state.failures, 1), len(FIRST_PROBE_INTERVALS)) - 1
-            self._probe_in_advance(server, now + FIRST_PROBE_INTERVALS[step])
+        state.began = began
+        if result.ok:
+            self._on_answer(target, state, result.elapsed, now)
+        elif state.served <= began:
+            self._on_failure(target, state, result, now)
         else:
-            state.next_probe = now + RETURN_INTERVAL
-            self._urgent[server] = None
+            # It is full, or limits the director. Either way, more probes would do harm.
+            self._budget(target).on_needless_probe(now)
+            self._repeat_in_advance(target, state, now)
 
-    def _probe_in_advance(self, server: K, due: float) -> None:
-        self.servers[server].next_probe = due
-        heapq.heappush(self._unknown, (due, next(self._numbers), server))
+    def _on_answer(self, target: Target, state: ProbeState, round_trip: float, now: float) -> None:
+        before = state.round_trip
+        if target in self.failing:
+            self._end_failure(target)
+            self._check(target, self._refused_checkers(target), now)
+        elif before is not None or target not in self._in_advance:
+            self._budget(target).on_needless_probe(now)
+        # A timeout that is too short makes a suspect, so it rises at once, and falls slowly.
+        smoothed = round_trip if before is None else before + (round_trip - before) / 4
+        state.round_trip = max(round_trip, smoothed)
+        state.failure, state.failures, state.timeouts = "", 0, 0
 
-    def _clear(self, server: K, state: ProbeState) -> None:
-        state.unresponsive_since, state.failure, state.failures = None, "", 0
-        self.unresponsive.discard(server)
+    def _on_failure(
+        self, target: Target, state: ProbeState, result: ProbeResult, now: float
+    ) -> None:
+        silent = result.phase is Phase.TIMEOUT
+        state.failure = "no answer to a probe" if silent else result.detail
+        state.failures += 1
+        state.timeouts = state.timeouts + 1 if silent else 0
+        if (failure := self.failing.get(target)) is None:
+            checkers = self._checkers_of_port(target)
+            if state.round_trip is None and not any(checker.answers for checker in checkers):
+                self._repeat_in_advance(target, state, now)
+                return
+            suspicion = Suspicion(now, state.failure)
+            failure = self.failing[target] = Failure(suspicion, checkers, now, now)
+            self._just_failed.add(target)
+        failure.suspicion = failure.suspicion._replace(
+            reason=state.failure, refuses=result.errno == ECONNREFUSED
+        )
+        if self._servers.is_up(target):
+            self._suspect(target, failure, now)
+
+    def _suspect(self, target: Target, failure: Failure, now: float) -> None:
+        since, refuses = failure.suspicion.since, failure.suspicion.refuses
+        if target not in self.unresponsive:
+            failure.tried = now
+            failure.next_try = now + self._budget(target).pause(now - since)
+        retries = (
+            checker.spec.retry * checker.spec.delay_before_retry for checker in failure.checkers
+        )
+        lasting_from = since + min(retries, default=inf) if refuses else inf
+        is_lasting = lasting_from <= now
+        failure.lasting_from = inf if is_lasting else lasting_from
+        failure.suspicion = failure.suspicion._replace(is_lasting=is_lasting)
+        if self.unresponsive.get(target) != failure.suspicion:
+            self.unresponsive[target] = failure.suspicion
+            self.changes += 1
+
+    def _try_again(self, target: Target, failure: Failure, now: float) -> None:
+        pause = self._budget(target).pause(now - failure.suspicion.since)
+        failure.tried, failure.next_try = now, now + pause
+        if self._servers.is_up(target):
+            self._again[target] = None
+            return
+        refused = self._refused_checkers(target)
+        if sooner := [checker for checker in refused if pause < checker.spec.delay_loop]:
+            self._check(target, sooner, now)
+        else:
+            self._end_failure(target)  # it is left to its schedule
+
+    def _withdraw(self, target: Target) -> None:
+        if self.unresponsive.pop(target, None) is not None:
+            self.changes += 1
+
+    def _end_failure(self, target: Target) -> None:
+        del self.failing[target]
+        self._again.pop(target, None)
+        self._withdraw(target)
+
+    def _check(self, target: Target, checkers: Iterable[Checker], now: float) -> None:
+        """Run *checkers* at once, as far as the budget of *target* allows."""
+        for spec in dict.fromkeys(
+            checker.spec.request for checker in checkers if checker.may_start_early
+        ):
+            if spec not in self._checks and self._budget(target).spend(len(spec.urls) or 1, now):
+                self._checks[spec] = None
+
+    def _checkers_of_port(self, target: Target) -> tuple[Checker, ...]:
+        return tuple(
+            checker
+            for checker in self._servers.checkers(target)
+            if (checker.spec.port, checker.spec.way) == (target.server.port, target.way)
+        )
+
+    def _refused_checkers(self, target: Target) -> list[Checker]:
+        """Return the checks that are down because of a refusal; other servers may be full."""
+        return [
+            checker
+            for checker in self._servers.checkers(target)
+            if not checker.up and checker.last is not None and checker.last.errno == ECONNREFUSED
+        ]
+
+    def _budget(self, target: Target) -> Budget:
+        budget = self._budgets.get(target.server) or Budget()
+        self._budgets[target.server] = budget
+        budget.scheduled = self._servers.scheduled_connections(target.server)
+        return budget
+
+    def _repeat_in_advance(self, target: Target, state: ProbeState, now: float) -> None:
+        if state.round_trip is None and target in self._in_advance:
+            step = min(max(state.failures, 1), len(FIRST_PROBE_INTERVALS)) - 1
+            self._probe_in_advance(target, now + FIRST_PROBE_INTERVALS[step])
+
+    def _probe_in_advance(self, target: Target, due: float) -> None:
+        self.states[target].next_probe = due
+        heapq.heappush(self._unknown, (due, next(self._numbers), target))
 
 
-def suspects_in(shares: Iterable[Share[K]], unresponsive: Collection[K]) -> frozenset[K]:
-    """Return the *unresponsive* servers that get weight 0; none if no other server would serve."""
-    serving = {share.key for share in shares if share.live and share.weight}
-    suspects = frozenset(serving.intersection(unresponsive))
-    return suspects if suspects != serving else frozenset()
+def _has_passed(failure: Failure) -> bool:
+    """Return whether a check of the port has begun after the first failed probe, and passed."""
+    for checker in failure.checkers:
+        last = checker.last
+        if last and last.ok and checker.last_at - last.elapsed >= failure.suspicion.since:
+            return True
+    return False
 
 
-def without_suspects(serving: Serving[K], unresponsive: Collection[K]) -> Serving[K]:
-    """Return *serving* with weight 0 for its suspects, which keep their connections."""
-    if not unresponsive:
-        return serving
-    suspects = suspects_in(serving.servers, unresponsive)
-    shares = (
-        Share(share.key, True, 0) if share.key in suspects else share for share in serving.servers
-    )
-    return Serving(tuple(shares), serving.sorry)
+def _probe(target: Target, state: ProbeState, *, decides: bool) -> Probe:
+    """Return the next probe of *target*; if it *decides*, it must outlast the loss of a SYN."""
+    backoff = BACKOFF ** min(state.timeouts, BACKOFF)
+    timeout = min(state.answer_timeout * backoff, MAX_ANSWER_TIMEOUT)
+    if not decides:
+        return Probe(target, timeout)
+    interval = max(MIN_SYN_INTERVAL, 0.55 * state.answer_timeout)
+    if timeout + (SYNS - 1) * interval < KERNEL_SYN_INTERVAL:
+        return Probe(target, timeout, SYNS, interval)
+    return Probe(target, min(timeout + KERNEL_SYN_INTERVAL, MAX_ANSWER_TIMEOUT + MIN_SYN_INTERVAL))

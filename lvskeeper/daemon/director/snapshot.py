@@ -12,7 +12,6 @@ from lvskeeper.core.health.pool import Pool, Serving, Share
 from lvskeeper.core.health.slow_start import STEPS
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceFlag
-from lvskeeper.core.redispatch.suspects import suspects_in
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST, IpvsTable
 from lvskeeper.daemon.director.services.overrides import Overrides
@@ -58,7 +57,7 @@ async def view_director(
         dialect=table.traits.dialect.value if table else "",
         virtual_servers=tuple(views),
         repairs=table.repairs if table else 0,
-        refusal_checks=tally.hurried if tally else 0,
+        refusal_checks=tally.after_refusals if tally else 0,
         probes=tuple(_view_probes(tally)) if tally else (),
     )
 
@@ -236,8 +235,7 @@ def view_virtual(
     silent = table.replies.silent(spec) if table and table.replies else {}
     serving = _accepted(virtual, absent, now)
     steps = virtual.steps(now)
-    unresponsive = virtual.redispatch.unresponsive
-    suspects = suspects_in(pool.serving().servers, unresponsive) if unresponsive else frozenset()
+    suspects = frozenset[DestKey]().union(*virtual.suspects(now).values())
     return VirtualView(
         name=spec.name,
         services=tuple(map(str, spec.keys)),
@@ -297,7 +295,7 @@ def _view_server(
     suspect: bool,
 ) -> ServerView:
     state = virtual.pool.servers[share.key]
-    refusals = [checker.refused_at for checker in state.checkers if checker.refused_at is not None]
+    refused_at = virtual.redispatch.refused.get(share.key)
     return ServerView(
         name=str(share.key),
         up=state.up and not refused,
@@ -315,7 +313,7 @@ def _view_server(
         starting=starting,
         backup=server.backup,
         reset_after=server.reset_after,
-        refused_client=max(0.0, now - max(refusals)) if refusals else None,
+        refused_client=None if refused_at is None else max(0.0, now - refused_at),
         redispatch=_view_redispatch(virtual, share.key, now, suspect=suspect),
     )
 
@@ -323,9 +321,9 @@ def _view_server(
 def _view_redispatch(
     virtual: VirtualServerState, key: DestKey, now: float, *, suspect: bool
 ) -> RedispatchView | None:
-    if not virtual.spec.redispatch:
-        return None
     known = virtual.redispatch
+    if not (virtual.spec.redispatch or key in known.unresponsive):
+        return None
     if not virtual.pool.servers[key].up:
         return RedispatchView(known.moved[key])
     if (suspicion := known.unresponsive.get(key)) is None:

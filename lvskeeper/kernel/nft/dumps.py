@@ -6,16 +6,17 @@ A listing by nft would take a hundred times as long. The numbers are from ``nf_t
 import contextlib
 import errno
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final, NamedTuple, Self, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError
+from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError, Part
 from lvskeeper.kernel.nft.nfnetlink import (
     FIRST,
     GET_TABLE,
     INET,
+    NESTED,
     NFTABLES,
     TABLE_NAME,
     attributes,
@@ -29,6 +30,7 @@ _NAME: Final = 2
 """The name attribute of a set, of an object, and of the chain of a rule."""
 _TABLE_OWNER: Final = 7
 _CHAIN_NAME, _ELEMENTS, _OBJECT_DATA = 3, 3, 4
+_ELEMENT = _VALUE = 1
 _KEY, _EXPIRATION, _EXPRESSION = 1, 5, 7
 _EXPRESSION_DATA, _COUNTER_PACKETS = 2, 2
 
@@ -109,25 +111,31 @@ class TableReader:
         """Return the elements of the set *name*; with *limit*, stop the dump after so many."""
         more = attribute(_NAME, name.encode() + b"\0")
         parts = self._dump(_GET_ELEMENTS, more, streamed=limit is not None)
-        elements = (
-            Element(attributes(found, start, end))
-            for found in filter(None, (part.get(_ELEMENTS) for part in parts))
-            for _, start, end in walk(found, 0, len(found))
-        )
-        first = list(islice(elements, limit))
+        first = list(islice(_elements_in(parts), limit))
         if len(first) == limit:
             self._channel.close()  # discard the rest
         return first
 
+    def element(self, name: str, key: bytes) -> Element | None:
+        """Return the element of the set *name* with *key*, however large the set is."""
+        wanted = attribute(_ELEMENT | NESTED, attribute(_KEY | NESTED, attribute(_VALUE, key)))
+        more = attribute(_NAME, name.encode() + b"\0") + attribute(_ELEMENTS | NESTED, wanted)
+        return next(_elements_in(self._request(_GET_ELEMENTS, 0, more, self._channel.call)), None)
+
     def _dump(
         self, kind: int, more: bytes = b"", *, streamed: bool = False
+    ) -> Iterator[dict[int, bytes]]:
+        read = self._channel.stream_parts if streamed else self._channel.dump
+        return self._request(kind, NLM_F_DUMP, more, read)
+
+    def _request(
+        self, kind: int, flags: int, more: bytes, read: Callable[[bytes, int], Iterable[Part]]
     ) -> Iterator[dict[int, bytes]]:
         table, sequence = self._name.encode() + b"\0", self._channel.sequence()
         body = attribute(TABLE_NAME, table) + more
         try:
-            asking = request(NFTABLES << 8 | kind, NLM_F_DUMP, sequence, INET, body)
-            read = self._channel.stream_parts if streamed else self._channel.dump
-            for data, start, end in read(asking, sequence):
+            query = request(NFTABLES << 8 | kind, flags, sequence, INET, body)
+            for data, start, end in read(query, sequence):
                 found = attributes(data, start + FIRST, end)
                 if found.get(TABLE_NAME) == table:  # the kernel sends the chains of all tables
                     yield found
@@ -135,6 +143,12 @@ class TableReader:
             if not (isinstance(error, NetlinkError) and error.number == errno.ENOENT):
                 message = f"cannot read the nftables table {self._name}: {error}"
                 raise OperatorError(message, status=ExitStatus.KERNEL) from error
+
+
+def _elements_in(parts: Iterable[dict[int, bytes]]) -> Iterator[Element]:
+    for found in filter(None, (part.get(_ELEMENTS) for part in parts)):
+        for _, start, end in walk(found, 0, len(found)):
+            yield Element(attributes(found, start, end))
 
 
 def lasting_tables() -> list[str]:

@@ -295,7 +295,7 @@ class ClientsReset(Event, frozen=True):
 
 @final
 class ClientRefused(Event, frozen=True):
-    """A real server has refused a client, so it is checked at once; at most once a second."""
+    """A real server has refused a client, so it is probed at once; at most once a second."""
 
     NAME: ClassVar = "client_refused"
     LEVEL: ClassVar = Level.DEBUG

@@ -1,4 +1,4 @@
-"""Events of ``redispatch``."""
+"""Events of suspects, and of ``redispatch``."""
 
 from typing import Annotated, ClassVar, final
 
@@ -7,9 +7,9 @@ from lvskeeper.observe.events.event import Event, Level
 
 @final
 class RealServerSuspect(Event, frozen=True):
-    """A real server has left a client and a probe without an answer, or has refused them.
+    """A real server has refused a client and a probe; with `redispatch`, also if it was silent.
 
-    It has weight 0 until it answers a probe, or its checks take it down. It keeps its connections.
+    It has weight 0 until it answers again, or its checks take it down. It keeps its connections.
     """
 
     NAME: ClassVar = "real_server_suspect"

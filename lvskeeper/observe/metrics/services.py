@@ -269,7 +269,8 @@ SERVICE_METRICS: Final = (
     ),
     _of_redispatch(
         "suspect",
-        "1 if `redispatch` has set the weight of the real server to 0, otherwise 0.",
+        "1 if the real server has weight 0 because it fails its probes. Otherwise 0, or absent "
+        "without `redispatch`.",
         lambda view: view.suspect,
     ),
     _of_redispatch(
@@ -343,7 +344,7 @@ SERVICE_METRICS: Final = (
     ),
     Metric(
         "lvskeeper_refusal_checks_total",
-        "How often a real server was checked at once because it had refused a client.",
+        "How often a real server was probed at once because it had refused a client.",
         (),
         partial(_number, "refusal_checks"),
         Kind.COUNTER,

@@ -19,7 +19,7 @@ def causes(virtual: VirtualView) -> Iterator[str]:
         yield f"clients of {names} wait: {reason} (`lvskeeper doctor` looks for the cause)"
     probed = [server.redispatch for server in virtual.servers if server.serving]
     if probed and all(view is not None and view.failure for view in probed):
-        yield "no real server accepts the probes of `redispatch`, although the checks pass"
+        yield "no real server accepts the director's probes, although its checks have not failed"
     yield from _unchecked(virtual)
     if behind := [server.name for server in virtual.servers if _is_cut_off(server)]:
         yield (

@@ -307,7 +307,7 @@ def _while_serving(server: ServerView) -> Iterable[Reason]:
 def _of_clients(server: ServerView, delay: float) -> Iterable[Reason]:
     if server.refused_client is not None:
         ago = format_age(server.refused_client + delay)
-        yield Reason(f"it refused a client {ago} ago, so it was checked at once")
+        yield Reason(f"it refused a client {ago} ago, so it was probed at once")
     if server.reset_after is not None and not server.up and not server.refused:
         left = server.reset_after - server.for_seconds - delay
         when = f"are reset in {format_age(left)} unless it returns" if left > 0 else "were reset"
@@ -318,7 +318,8 @@ def _of_redispatch(view: RedispatchView) -> Iterable[Reason]:
     if view.suspect:
         yield Reason("it is not down: it keeps its connections, and counts for the quorum")
     elif view.failure:
-        yield Reason(f"it fails the probes of `redispatch`, but is no suspect: {view.failure}")
+        why = "no other server has room, or weight 0 would move the clients of the others"
+        yield Reason(f"it fails its probes: {view.failure}; it is no suspect, because {why}")
     if view.unprobed:
         yield Reason(f"it has never answered a probe of `redispatch`: {view.unprobed}")
     if view.moved:
@@ -336,7 +337,7 @@ def _server_changes(server: ServerView, virtual: VirtualView, delay: float) -> I
     if not server.up:
         yield f"it comes up: {_probe_times(server, delay)}"
     elif server.suspect:
-        yield "it answers a probe: it gets its weight again"
+        yield "it answers a probe or a check: it gets its weight again"
         if server.checks:
             yield "its checks fail: it goes down"
     elif virtual.sorry_serves:

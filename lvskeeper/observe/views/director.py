@@ -169,7 +169,7 @@ class TrafficView(Struct, frozen=True, gc=False):
 
 @final
 class RedispatchView(Struct, frozen=True, gc=False):
-    """What ``redispatch`` knows of one real server."""
+    """What the probes show of one real server; without ``redispatch``, only while it fails them."""
 
     moved: int = 0
     """Clients that were moved from it to another server since the IPVS process started."""
@@ -219,13 +219,13 @@ class ServerView(Struct, frozen=True, gc=False):
     reset_after: float | None = None
     """Seconds after its failure at which its clients are reset (``on_server_down``)."""
     refused_client: float | None = None
-    """Seconds since it refused a client and so triggered its checks; ``None`` if it never did."""
+    """Seconds since it refused a client and so started a probe; ``None`` if it never did."""
     redispatch: RedispatchView | None = None
     """``None`` without that keyword."""
 
     @property
     def suspect(self) -> bool:
-        """Whether ``redispatch`` has set its weight to 0."""
+        """Whether it has weight 0 because it fails its probes."""
         return self.redispatch is not None and self.redispatch.suspect
 
     @property

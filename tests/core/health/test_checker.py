@@ -399,11 +399,20 @@ def test_a_script_or_file_may_change_the_weight_so_it_is_not_confirmed() -> None
         assert checker.in_flight
 
 
-@pytest.mark.parametrize(("number", "pauses"), [(errno.ECONNREFUSED, False), (0, True)])
-def test_refused_clients_shorten_only_the_pause_after_a_refused_probe(number, pauses) -> None:
+@pytest.mark.parametrize(("prior", "result"), [(True, OK), (False, BAD), (False, OK)])
+def test_an_early_probe_leaves_the_schedule_as_it_is(prior, result) -> None:
+    checker = Checker(replace(SPEC, delay_loop=10), 0, prior=prior)
+    checker.on_start(0)
+    checker.on_result(OK if prior else BAD, 0)
+    assert checker.may_start_early
+    checker.start_early(3)
+    checker.on_start(checker.due)
+    checker.on_result(result, 3.5)
+    assert (checker.started, checker.due) == (3, 10)
+
+
+def test_no_probe_starts_early_amid_the_retries() -> None:
     checker = Checker(replace(SPEC, retry=2, delay_before_retry=30), 0, prior=True)
-    assert checker.hurry(1)
     checker.on_start(1)
-    checker.on_result(replace(BAD, errno=number), 1)
-    assert checker.due == (31 if pauses else 1)
-    assert checker.hurry(2) is not pauses
+    checker.on_result(replace(BAD, errno=errno.ECONNREFUSED), 1)
+    assert (checker.due, checker.may_start_early) == (31, False)

@@ -1,5 +1,6 @@
 """The table of ``redispatch`` in a real kernel, without IPVS."""
 
+from contextlib import closing
 from itertools import product
 
 import pytest
@@ -9,6 +10,7 @@ from support.fullnat_net import DIRECTOR, Network, run
 from lvskeeper.core.ipvs.types import DestKey, TunnelType
 from lvskeeper.core.redispatch.paths import Method, Path, tunnels_of
 from lvskeeper.core.redispatch.rules import TABLE, Table, Watched
+from lvskeeper.daemon.director.redispatch.waiting_clients import WaitingClients
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import parse_address
 
@@ -38,6 +40,20 @@ def test_nft_can_list_the_table_and_load_that_listing():
         assert TABLE in run("nft -j list ruleset")
         run("nft -f -", data=f"flush ruleset\n{listing}")
         assert run("nft list ruleset") == listing
+
+
+@pytest.mark.parametrize(
+    "path", [Path(Method.NAT, 4, 4), Path(Method.DR, 16, 16), Path(Method.TUN, 16, 4)], ids=str
+)
+def test_the_last_answer_of_one_server_is_read(path):
+    address = "10.2.2.2" if path.server_size == 4 else "2001:db8::2"
+    server = DestKey(parse_address(address), 80)
+    with Network() as network, network.inside(DIRECTOR):
+        SmallTable(TABLE, "watch").write(Table(everything()).text())
+        run(f"nft add element inet {TABLE} {path.served_name} '{{ {address} . 80 }}'")
+        with closing(WaitingClients()) as clients:
+            assert clients.last_answer(path, server) is not None
+            assert clients.last_answer(path, server._replace(port=81)) is None
 
 
 def test_a_change_of_the_services_keeps_the_unanswered_syns():

@@ -5,7 +5,7 @@ is limited: a tick starts only some probes, and a reload works in slices.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import asynccontextmanager
 from functools import partial
@@ -41,10 +41,9 @@ from lvskeeper.daemon.director.checks.shortages import Shortages
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
-from lvskeeper.observe.events.health import ClientRefused
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.probes.runner import ProbeRunner
-from lvskeeper.units import Address, format_address
+from lvskeeper.units import Address
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.director.checks.file_check import FileProber
@@ -59,10 +58,6 @@ SILENCE_SCAN_INTERVAL: Final = 0.5
 """Seconds between two searches for checks without results."""
 MAX_CHECKS_PER_SCAN: Final = 1000
 """Most checks that one search examines; the next search continues with the rest."""
-CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
-"""Kinds of checks that notice whether a server refuses connections."""
-REFUSAL_CHECK_INTERVAL: Final = 1.0
-"""Minimum seconds between two early checks of a server that refuses clients."""
 
 OnOffer: TypeAlias = Callable[[str, DestKey, TcpOffer], None]
 OnEffects: TypeAlias = Callable[[str, list[PoolEffect[DestKey]]], None]
@@ -105,12 +100,8 @@ class HealthLoop:
         )
         self._paused: frozenset[str] = frozenset()
         """Virtual servers whose checks are paused."""
-        self._by_address: dict[Address, list[Target]] = {}
-        """The targets of checks that connect; filled when first needed after a reload."""
-        self._hurried: dict[Address, float] = {}
-        """When the checks of a server were last due because it had refused clients."""
         self._again: set[Target] = set()
-        """Targets whose file has changed while their probe was running."""
+        """Targets that were wanted at once while their probe was running."""
         self._held: list[tuple[Probe, ProbeResult]] | None = None
         """Results that wait for the end of :meth:`hold`; ``None`` if they need not wait."""
         self.history: Final = ProbeHistory()
@@ -190,7 +181,6 @@ class HealthLoop:
         self._abandon_probes()
         self._expiry.follow(pools)
         self._incomplete.follow(pools)
-        self._by_address, self._hurried = {}, {}
         self._arm()
 
     def _abandon_probes(self) -> None:
@@ -324,8 +314,9 @@ class HealthLoop:
             due = self._schedule(target)
             if target in self._again:
                 self._again.discard(target)
-                self._wheel.add(target, now)
-                due = now
+                if _may_repeat(target):
+                    self._wheel.add(target, now)
+                    due = now
             if due < self._timer_at:
                 self._arm()
         for name, effects in reported:
@@ -388,23 +379,18 @@ class HealthLoop:
         if self._sessions.note(change):
             self._make_due(lambda spec: spec.session == change.name)
 
-    def on_refusal(self, address: Address) -> None:
-        """Make the checks of the server *address* due, because it has refused clients."""
-        if not self._by_address:
-            for target in self._targets.by_spec.values():
-                if target.spec.kind in CONNECTING:
-                    self._by_address.setdefault(target.spec.address, []).append(target)
+    def reconnect(self, addresses: Iterable[Address]) -> None:
+        """Let the next probes of *addresses* open new connections, even with a kept one."""
+        self._runner.reconnect(addresses)
+
+    def start_early(self, requests: Iterable[CheckSpec]) -> None:
+        """Probe *requests* once beside their schedule, unless that would use up a retry."""
         now = monotonic()
-        recent = now - self._hurried.get(address, -inf) < REFUSAL_CHECK_INTERVAL
-        if recent or address not in self._by_address:
-            return
-        self._hurried[address] = now
-        self._runner.reconnect([address])
-        self.tally.hurried += 1
-        self._emit(ClientRefused(format_address(address)))
-        for target in self._by_address.get(address, ()):
-            wanted = [member.checker.hurry(now) for member in target.members]
-            if all(wanted) and target in self._wheel:
+        for request in requests:
+            target = self._targets.by_spec.get(request)
+            if target in self._wheel and target is not None and _may_repeat(target):
+                for member in target.members:
+                    member.checker.start_early(now)
                 self._wheel.add(target, now)
         self._arm()
 
@@ -418,10 +404,10 @@ class HealthLoop:
         for target in self._targets.by_spec.values():
             if not concerns(target.spec):
                 continue
-            if target in self._wheel:
-                self._wheel.add(target, now)
-            else:
+            if target not in self._wheel:
                 self._again.add(target)  # it is running, and may have read the old state
+            elif _may_repeat(target):
+                self._wheel.add(target, now)
         self._arm()
 
     def _scan_for_silence(self) -> None:
@@ -444,6 +430,13 @@ class HealthLoop:
         self._scan_timer = self._loop.call_later(
             in_step(SILENCE_SCAN_INTERVAL, now), self._scan_for_silence
         )
+
+
+def _may_repeat(target: Target) -> bool:
+    """Return whether a probe now would use up no retry; a change of a file always counts."""
+    return target.spec.file is not None or not any(
+        member.checker.failed for member in target.members
+    )
 
 
 async def _spread(fresh: Sequence[Checker]) -> None:

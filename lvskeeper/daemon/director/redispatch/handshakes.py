@@ -1,8 +1,9 @@
 """Reacts to the handshakes of clients that fail, without waiting for the check interval.
 
-A refusal makes the checks of its server due. With ``wlc`` that server has the fewest connections,
-and would get nearly all new ones until its next check. No client can take a healthy server out of
-service, because only a check or a probe decides. :mod:`.moves` does the rest of ``redispatch``.
+A refusal starts a probe of its server. With ``wlc`` that server has the fewest connections, and
+would get nearly all new ones until its next check. No client can take a healthy server out of
+service, because only a probe decides. With ``redispatch``, an unanswered SYN starts one too, and
+its client is moved.
 """
 
 import asyncio
@@ -18,6 +19,7 @@ from lvskeeper.core.redispatch.rules import TABLE, Table, Watched
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.redispatch.moves import Moves
+from lvskeeper.daemon.director.redispatch.probing import Probing
 from lvskeeper.daemon.director.redispatch.uses import Uses
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -49,7 +51,8 @@ class Handshakes(Component):
         """*flush* applies the changes of *virtual_servers* to the kernel."""
         super().__init__(director)
         self._health = health
-        self._moves = Moves(director.emit, virtual_servers, health, flush)
+        self._probing = Probing(director, virtual_servers, health)
+        self._moves = Moves(director.emit, virtual_servers, self._probing, flush)
         self._table = SmallTable(TABLE, "watch the handshakes of clients")
         self._watched = Watched()
         self._watch: RefusalWatch | None = None
@@ -57,7 +60,7 @@ class Handshakes(Component):
     def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
         """Use *marks* for the checks and probes that reach real servers at the virtual address."""
         self._health.use_marks(marks)
-        self._moves.use_marks(marks)
+        self._probing.use_marks(marks)
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -89,20 +92,19 @@ class Handshakes(Component):
         self._table.write(table.text(), edit)
 
     def _on_refusal(self, address: Address, port: int) -> None:
-        self._health.on_refusal(address)
-        self._moves.on_refusal(DestKey(address, port))
+        self._probing.on_refusal(DestKey(address, port))
 
     @override
     def jobs(self) -> Iterator[Job]:
-        moves = self._moves
-        yield Job("waiting clients", moves.update, POLL_INTERVAL, wait=moves.enabled.wait)
-        yield Job("suspects", moves.update, wait=moves.wait_for_news)
+        update, probing = self._moves.update, self._probing
+        yield Job("waiting clients", update, POLL_INTERVAL, wait=probing.is_needed.wait)
+        yield Job("suspects", update, wait=probing.news.wait)
 
     @override
     def on_health(
         self, name: str, pool: Pool[DestKey], effects: Sequence[PoolEffect[DestKey]]
     ) -> None:
-        self._moves.on_health(effects)
+        self._probing.on_health(name, effects)
 
     @override
     async def check_tables(self) -> None:
@@ -120,4 +122,5 @@ class Handshakes(Component):
     @override
     async def close(self) -> None:
         await self._moves.close()
+        await self._probing.close()
         await self._stop_watching()

@@ -1,12 +1,11 @@
-"""Probes a server with several SYNs, so that the loss of one or two makes no suspect."""
+"""Sends the SYNs of a probe; with several, the loss of one or two makes no suspect."""
 
 import asyncio
 from collections.abc import Callable, Mapping
 from typing import Final, final
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, Phase, ProbeResult
-from lvskeeper.core.redispatch.suspects import SYN_INTERVAL, SYNS, Probe
-from lvskeeper.daemon.director.redispatch.uses import Target
+from lvskeeper.core.redispatch.suspects import SYNS, Probe, Target
 from lvskeeper.probes.runner import ProbeRunner
 
 
@@ -20,16 +19,16 @@ class Prober:
         self._timers: dict[Target, asyncio.TimerHandle] = {}
         self._specs: dict[Target, CheckSpec] = {}
         """The last SYN of each running probe."""
-        self._timeouts: dict[Target, int] = {}
-        """How many of its SYNs have timed out."""
+        self._missing: dict[Target, int] = {}
+        """How many of its SYNs have not timed out."""
 
     def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
         """Use *marks* for probes that reach real servers at the virtual address."""
         self._runner.use_marks(marks)
 
-    def start(self, probe: Probe[Target]) -> None:
-        """Start *probe*; its server must have no other one."""
-        self._timeouts[probe.server] = 0
+    def start(self, probe: Probe) -> None:
+        """Start *probe*; its target must have no other one."""
+        self._missing[probe.target] = probe.syns
         self._send(probe, 0)
 
     async def close(self) -> None:
@@ -38,12 +37,12 @@ class Prober:
             timer.cancel()
         await self._runner.close()
 
-    def _send(self, probe: Probe[Target], number: int) -> None:
-        target, later = probe.server, SYNS - 1 - number
+    def _send(self, probe: Probe, number: int) -> None:
+        target, later = probe.target, probe.syns - 1 - number
         spec = self._specs[target] = CheckSpec(
             CheckKind.TCP,
             *target.server,
-            connect_timeout=probe.timeout + later * SYN_INTERVAL,
+            connect_timeout=probe.timeout + later * probe.interval,
             source=target.source,
             way=target.way,
             half_open=True,
@@ -51,16 +50,17 @@ class Prober:
         self._runner.start((target, number), spec)
         if later:
             loop = asyncio.get_running_loop()
-            self._timers[target] = loop.call_later(SYN_INTERVAL, self._send, probe, number + 1)
+            self._timers[target] = loop.call_later(probe.interval, self._send, probe, number + 1)
 
     def _on_syn_result(self, syn: tuple[Target, int], result: ProbeResult) -> None:
         target = syn[0]
         if result.phase is Phase.TIMEOUT:
-            self._timeouts[target] += 1
-            if self._timeouts[target] < SYNS:
+            self._missing[target] -= 1
+            if self._missing[target]:
                 return
-        self._timers.pop(target).cancel()
+        if (timer := self._timers.pop(target, None)) is not None:
+            timer.cancel()
         for number in range(SYNS):
             self._runner.cancel((target, number))
-        del self._timeouts[target]
+        del self._missing[target]
         self._on_result(target, self._specs.pop(target), result)

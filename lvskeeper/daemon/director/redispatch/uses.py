@@ -1,31 +1,27 @@
 """Finds in a configuration what the table of handshakes must watch, and which servers to probe."""
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple, TypeAlias, final
+from functools import cached_property
+from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.health.spec import ANYWHERE, ForwardingPath, Source
+from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol
+from lvskeeper.core.redispatch.budget import scheduled_connections
 from lvskeeper.core.redispatch.paths import Handshake, Method, Path, Tunnel, tunnels_of
 from lvskeeper.core.redispatch.rules import Watched
+from lvskeeper.core.redispatch.suspects import Target
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
-from lvskeeper.daemon.director.checks.health_loop import CONNECTING
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.units import NO_ADDRESS, Address
 
-
-class Target(NamedTuple):
-    """What a probe asks: a port of a server, reached as its checks reach it."""
-
-    server: DestKey
-    source: Source
-    way: ForwardingPath | None
+_CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 
 
 class Use(NamedTuple):
-    """A real server in a virtual server with ``redispatch``."""
+    """A real server in a virtual server, and the target that stands for it."""
 
     virtual: str
     key: DestKey
@@ -33,6 +29,8 @@ class Use(NamedTuple):
     service: DestKey | None
     """``None`` with :attr:`Method.NAT`, where one use stands for all services of a group."""
     target: Target
+    port: int = 0
+    """The port of the virtual server for which the target stands; 0 for all."""
 
 
 Route: TypeAlias = tuple[Address, DestKey]
@@ -41,20 +39,29 @@ Route: TypeAlias = tuple[Address, DestKey]
 
 @final
 class Uses:
-    """The real servers with ``redispatch``, by everything that names them in a report."""
+    """The real servers that can become suspects, by everything that names them in a report.
+
+    With ``redispatch`` a probe goes to the port of the clients. Without it, only a refusal starts
+    one, and it goes to the port of a check. These uses are found only when they are needed.
+    """
 
     def __init__(self, spec: DirectorSpec, *, redispatch: bool = True) -> None:
         """Read *spec*; without *redispatch*, as if it lacked that keyword. It may take long."""
+        self._spec = spec
         self._by_route: dict[Route, list[Use]] = {}
         self.by_target: dict[Target, list[Use]] = {}
-        self.by_address: dict[Address, list[Target]] = {}
+        """Only those with ``redispatch``."""
+        self._by_name: dict[str, list[Use]] = {}
+        self._by_address: dict[Address, list[Target]] = {}
+        self._plain: dict[Address, list[Use]] = {}
+        self._scheduled: dict[DestKey, int] = {}
         self._paths: set[Path] = set()
         self._tunnels: set[Tunnel] = set()
         virtuals = [item for item in spec.virtual_servers if redispatch and item.redispatch]
         for virtual in virtuals:
             self._add(virtual)
         for target in self.by_target:
-            self.by_address.setdefault(target.server.address, []).append(target)
+            self._by_address.setdefault(target.server.address, []).append(target)
         self.watched = Watched(
             reporting=frozenset(_reporting(spec)),
             paths=frozenset(self._paths),
@@ -69,8 +76,76 @@ class Uses:
         """Return the uses that *handshake* may belong to; usually there is one."""
         return self._by_route.get((handshake.vip, handshake.server), [])
 
+    def of_target(self, target: Target) -> list[Use]:
+        """Return the uses of *target*, with ``redispatch`` and without."""
+        plain = (use for use in self._plain_at(target.server.address) if use.target == target)
+        return [*self.by_target.get(target, ()), *plain]
+
+    def targets_of(self, virtual: str, key: DestKey) -> Iterable[Target]:
+        """Return the targets that stand for the real server *key* of *virtual*."""
+        own = (
+            use
+            for target in self._by_address.get(key.address, ())
+            for use in self.by_target[target]
+        )
+        uses = own if virtual in self._by_name else self._plain_at(key.address)
+        return dict.fromkeys(use.target for use in uses if (use.virtual, use.key) == (virtual, key))
+
+    def exists(self, target: Target) -> bool:
+        """Return whether *target* has a use."""
+        return target in self.by_target or bool(self.of_target(target))
+
+    def in_virtual(self, virtual: VirtualServerSpec) -> Iterable[Use]:
+        """Return the uses of the real servers of *virtual*."""
+        if virtual.name in self._by_name:
+            return self._by_name[virtual.name]
+        return filter(None, (_plain_use(virtual, server) for server in virtual.real_servers))
+
+    def refusing(self, server: DestKey) -> Iterable[Target]:
+        """Return the targets to probe if the address and port *server* has refused a client."""
+        own = (
+            target for target in self._by_address.get(server.address, ()) if target.server == server
+        )
+        plain = self._plain_at(server.address)
+        return dict.fromkeys(
+            (*own, *(use.target for use in plain if use.key.port in {0, server.port}))
+        )
+
+    def moves_clients(self, use: Use) -> bool:
+        """Return whether *use* has ``redispatch``."""
+        return use.virtual in self._by_name
+
+    def scheduled_connections(self, port: DestKey) -> int:
+        """Return the part of the budget that all checks of *port* need."""
+        if port not in self._scheduled:
+            self._scheduled[port] = scheduled_connections(
+                check
+                for _, server in self._servers.get(port.address, ())
+                for check in server.checks
+                if connects_to(check, port.address) and check.port == port.port
+            )
+        return self._scheduled[port]
+
+    @cached_property
+    def _servers(self) -> dict[Address, list[tuple[VirtualServerSpec, RealServerSpec]]]:
+        found: dict[Address, list[tuple[VirtualServerSpec, RealServerSpec]]] = {}
+        for virtual in self._spec.virtual_servers:
+            for server in virtual.real_servers:
+                found.setdefault(server.address, []).append((virtual, server))
+        return found
+
+    def _plain_at(self, address: Address) -> list[Use]:
+        if address not in self._plain:
+            self._plain[address] = [
+                use
+                for virtual, server in self._servers.get(address, ())
+                if virtual.name not in self._by_name and (use := _plain_use(virtual, server))
+            ]
+        return self._plain[address]
+
     def _add(self, virtual: VirtualServerSpec) -> None:
         tracked = needs_conntrack(virtual)
+        has_ports = len({key.port for key in virtual.keys}) > 1
         for server in virtual.real_servers:
             method, uses = _method(server, tracked=tracked), set()
             for key in virtual.keys:
@@ -85,12 +160,14 @@ class Uses:
                 end = server.key_in(key) if path.translates else DestKey(server.address, key.port)
                 service = None if method is Method.NAT else DestKey(key.address, key.port)
                 target = _target(server, end, key.address)
-                use = Use(virtual.name, server_key(server), service, target)
+                port = key.port if has_ports and not (path.translates and server.port) else 0
+                use = Use(virtual.name, server_key(server), service, target, port)
                 if use not in uses:
                     uses.add(use)
                     vip = service.address if service else NO_ADDRESS
                     self._by_route.setdefault((vip, end), []).append(use)
                     self.by_target.setdefault(target, []).append(use)
+                    self._by_name.setdefault(virtual.name, []).append(use)
 
 
 def _method(server: RealServerSpec, *, tracked: bool) -> Method:
@@ -99,19 +176,42 @@ def _method(server: RealServerSpec, *, tracked: bool) -> Method:
     return Method.TUN if server.forward is Forward.TUN else Method.DR
 
 
+def connects_to(check: CheckSpec, address: Address) -> bool:
+    """Return whether *check* opens a TCP connection to its port at *address*."""
+    elsewhere = check.smtp is not None and check.smtp.hosts
+    return check.kind in _CONNECTING and check.address == address and not elsewhere
+
+
 def _target(server: RealServerSpec, end: DestKey, vip: Address) -> Target:
     """Return how to probe *end*, with the source and the ``check_vip`` of a check of *server*."""
-    checks = [
-        check
-        for check in server.checks
-        if check.kind in CONNECTING and check.address == server.address
-    ]
+    checks = [check for check in server.checks if connects_to(check, server.address)]
     if not checks:
         return Target(end, ANYWHERE, None)
-    check = next((check for check in checks if check.way and check.way.address == vip), checks[0])
+    return _like(
+        next((check for check in checks if check.way and check.way.address == vip), checks[0]), end
+    )
+
+
+def _like(check: CheckSpec, end: DestKey) -> Target:
     # The SYNs of a probe overlap, so they cannot share a configured port.
     source = replace(check.source, port=0) if check.source.port else check.source
     return Target(end, source, check.way)
+
+
+def _plain_use(virtual: VirtualServerSpec, server: RealServerSpec) -> Use | None:
+    """Return the use of *server* without ``redispatch``, if its refusals can be acted on."""
+    checks = [check for check in server.checks if connects_to(check, server.address)]
+    if not (checks and server.forward in TRANSLATING and len(virtual.servers) > 1):
+        return None
+    if not _has_tcp(virtual):
+        return None
+    check = next((check for check in checks if check.port == server.port), checks[0])
+    target = _like(check, DestKey(server.address, check.port))
+    return Use(virtual.name, server_key(server), None, target)
+
+
+def _has_tcp(virtual: VirtualServerSpec) -> bool:
+    return any(key.protocol is Protocol.TCP for key in virtual.keys)
 
 
 def _services(virtuals: Iterable[VirtualServerSpec]) -> frozenset[DestKey]:
@@ -119,9 +219,9 @@ def _services(virtuals: Iterable[VirtualServerSpec]) -> frozenset[DestKey]:
 
 
 def _reporting(spec: DirectorSpec) -> Iterator[Address]:
-    """Yield the servers whose refusals pass this machine, and start a check or a probe."""
+    """Yield the servers whose refusals pass this machine, and may start a probe."""
     for virtual in spec.virtual_servers:
-        if any(key.protocol is Protocol.TCP for key in virtual.keys):
+        if _has_tcp(virtual):
             for server in virtual.real_servers:
                 if server.forward in TRANSLATING and (server.checks or virtual.redispatch):
                     yield server.address

@@ -60,6 +60,13 @@ class WaitingClients:
         with TableReader(numbered(TABLE)) as reader:
             return (await asyncio.to_thread(_read, reader, paths, None, 0.0))[0]
 
+    def last_answer(self, path: Path, server: DestKey) -> float | None:
+        """Return when *server* has last answered a client on *path*, if that was lately."""
+        now = time.monotonic()
+        key = server.address + server.port.to_bytes(2) + bytes(2)
+        element = self._reader.element(path.served_name, key)
+        return None if element is None else now - (PENDING_TIMEOUT - element.seconds_left)
+
     def signal_alive(self) -> None:
         """Let the table go on hiding refusals from clients of SYN cookies."""
         if (now := time.monotonic()) - self._signalled > ALIVE_TIMEOUT / 4:

@@ -261,7 +261,7 @@ class ClientResets(Component):
         idle: dict[ServiceKey, Entry] = {}
         time_slice = TimeSlice()
         for virtual in list(self._virtual_servers):
-            idle |= idle_entries(virtual.spec, virtual.pool.serving())
+            idle |= idle_entries(virtual.spec, virtual.serving(time.monotonic()))
             await time_slice.yield_if_used()
         news, earlier = (
             {(failure.service, failure.server) for failure in part}

@@ -5,18 +5,28 @@ import contextlib
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
+from operator import add
 from types import MappingProxyType
 from typing import Final, NamedTuple, final
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.pools import Pool as LocalPool
 from lvskeeper.core.health.agent import AgentState
 from lvskeeper.core.health.pool import Pool, Serving
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.slow_start import STEPS, Load, WlcStart, reduce_weights, steps_of
 from lvskeeper.core.ipvs.overrides import Book, Orders
-from lvskeeper.core.ipvs.types import DestKey, ServiceKey
-from lvskeeper.core.redispatch.suspects import without_suspects
+from lvskeeper.core.ipvs.types import DestKey, Entry, ServiceKey
+from lvskeeper.core.redispatch.weights import (
+    Scheduling,
+    Suspicion,
+    is_nearly_full,
+    suspects_in,
+    without_suspects,
+)
 from lvskeeper.daemon.director.base.desired_ipvs import (
     LocalPools,
     Prior,
@@ -43,21 +53,18 @@ from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.units import format_address, format_duration
 
 MAX_MEASURED: Final = 16
-"""Limits on reading connections in a slow start: services per group, virtual servers per change."""
-
-
-class Suspicion(NamedTuple):
-    """Since when, and why, a real server has failed the probes of ``redispatch``."""
-
-    since: float
-    reason: str
+"""Limits on reading the connections of servers: services per group, virtual servers at a time."""
 
 
 @final
 class RedispatchState(Struct):
-    """What ``redispatch`` knows of the real servers of one virtual server; reloads keep it."""
+    """What clients and probes have shown of a virtual server's real servers; reloads keep it."""
 
     unresponsive: Mapping[DestKey, Suspicion] = {}
+    full: frozenset[DestKey] = frozenset()
+    """The servers that have no room for the clients of the unresponsive ones."""
+    refused: dict[DestKey, float] = {}
+    """When a refused client has last started a probe of each server."""
     unprobed: dict[DestKey, str] = {}
     """Why a server has never answered a probe; empty once it has."""
     moved: Counter[DestKey] = field(default_factory=Counter)
@@ -85,14 +92,80 @@ class VirtualServerState(Struct, frozen=True):
         shares = self.pool.serving().servers
         return steps_of(self.pool.servers, shares, self.spec.slow_start, now)
 
-    def serving(self, now: float) -> Serving[DestKey]:
-        """Return which servers serve, with the weights for the kernel."""
+    def serving(self, now: float, port: int = 0) -> Serving[DestKey]:
+        """Return which servers serve, with the weights for the kernel at *port*, or at all."""
+        serving = self._with_slow_start(now)
+        if not (unresponsive := self.redispatch.unresponsive):
+            return serving
+        return without_suspects(serving, unresponsive, self._scheduling(), port)
+
+    def suspects(self, now: float) -> dict[int, frozenset[DestKey]]:
+        """Return the suspects at all ports under 0, and those at each port that differs."""
+        if not (unresponsive := self.redispatch.unresponsive):
+            return {}
+        serving, scheduling = self._with_slow_start(now), self._scheduling()
+        ports = (0, *self._suspected_ports())
+        return {port: suspects_in(serving, unresponsive, scheduling, port) for port in ports}
+
+    def entries(
+        self, now: float, group: LocalPool | None, gone: AbstractSet[DestKey]
+    ) -> dict[ServiceKey, Entry]:
+        """Return its services as the kernel should have them, without the servers *gone*."""
+        found = entries(self.spec, self.serving(now), group, gone)
+        for port in self._suspected_ports():
+            keys = tuple(key for key in self.spec.keys if key.port == port)
+            found |= entries(replace(self.spec, keys=keys), self.serving(now, port), group, gone)
+        return found
+
+    def _with_slow_start(self, now: float) -> Serving[DestKey]:
         if self.wlc is not None:
-            serving = reduce_weights(self.pool.serving(), self.wlc.parts, self.wlc.resolution)
-        else:
-            parts = {key: step / STEPS for key, step in self.steps(now).items()}
-            serving = reduce_weights(self.pool.serving(), parts)
-        return without_suspects(serving, self.redispatch.unresponsive)
+            return reduce_weights(self.pool.serving(), self.wlc.parts, self.wlc.resolution)
+        parts = {key: step / STEPS for key, step in self.steps(now).items()}
+        return reduce_weights(self.pool.serving(), parts)
+
+    def _scheduling(self) -> Scheduling:
+        return Scheduling(self.spec.scheduler, self.spec.persistence > 0, self.redispatch.full)
+
+    def _suspected_ports(self) -> set[int]:
+        return {port for found in self.redispatch.unresponsive.values() for port in found.ports}
+
+    @property
+    def limits_connections(self) -> bool:
+        """Whether the kernel may pass over a server because of its connections."""
+        spec = self.spec
+        return spec.scheduler == "ovf" or any(server.upper for server in spec.real_servers)
+
+    def full_servers(self, client: IpvsClient | None) -> frozenset[DestKey]:
+        """Return the servers near their limit of connections; those with one, if unknown."""
+        overflows = self.spec.scheduler == "ovf"
+        limited = {
+            server_key(server): server
+            for server in self.spec.real_servers
+            if server.upper or overflows
+        }
+        if client is None or len(self.spec.keys) > MAX_MEASURED:
+            return frozenset(limited)
+        return frozenset(
+            key
+            for key, load in self._loads(client)
+            if (server := limited.get(key))
+            and is_nearly_full(
+                load.active,
+                load.inactive,
+                upper=server.upper,
+                lower=server.lower,
+                max_active=self.pool.servers[key].weight if overflows else 0,
+            )
+        )
+
+    def _loads(self, client: IpvsClient) -> Iterator[tuple[DestKey, Load]]:
+        """Yield the connections of each server in each service."""
+        for key in self.spec.keys[:MAX_MEASURED]:
+            with contextlib.suppress(OperatorError):  # the service is not in the kernel yet
+                found = {dest.key: dest for dest in client.destination_stats(key)}
+                for server, name in names_in_kernel(self.spec, key, found).items():
+                    own = found[name]
+                    yield server, Load(own.active, own.inactive, own.counters.connections)
 
     def why_blocked(self, table: IpvsTable | None) -> str:
         """Return why clients fail here although their server is up; empty if they do not."""
@@ -114,16 +187,8 @@ class VirtualServerState(Struct, frozen=True):
             self.wlc.parts = {key: 0.0 for key in steps if steps[key] < STEPS} | self.wlc.parts
             return
         loads: dict[DestKey, Load] = {}
-        for key in self.spec.keys[:MAX_MEASURED]:
-            with contextlib.suppress(OperatorError):  # the service is not in the kernel yet
-                found = {dest.key: dest for dest in client.destination_stats(key)}
-                for server, name in names_in_kernel(self.spec, key, found).items():
-                    own = found[name]
-                    active, inactive, scheduled = loads.get(server, (0, 0, 0))
-                    loads[server] = Load(
-                        active + own.active, inactive + own.inactive,
-                        scheduled + own.counters.connections,
-                    )  # fmt: skip
+        for server, load in self._loads(client):
+            loads[server] = Load(*map(add, loads.get(server, (0, 0, 0)), load))
         self.wlc.update(self.pool.serving().servers, steps, loads)
 
 
@@ -241,7 +306,8 @@ class VirtualServers:
             else:
                 prior = priors.get(item.name)
                 pool = make_pool(item, now, prior, self._orders(item), self._agents)
-                known = before.redispatch if before and item.redispatch else RedispatchState()
+                same = before is not None and before.spec.redispatch is item.redispatch
+                known = before.redispatch if before and same else RedispatchState()
                 made.append(VirtualServerState(item, pool, _wlc_start(item, before), known))
             await time_slice.yield_if_used()
         self._notifier.configure(spec)
@@ -337,12 +403,13 @@ class VirtualServers:
         self._notifier.report(self._items[name].spec, effects)
         return changes
 
-    def set_unresponsive(self, name: str, servers: Mapping[DestKey, Suspicion]) -> None:
-        """Set the *servers* of the virtual server *name* that fail the probes of ``redispatch``."""
-        if (item := self._items.get(name)) is not None:
-            if servers.keys() != item.redispatch.unresponsive.keys():
-                self._mark_changed(name)
-            item.redispatch.unresponsive = servers
+    def set_unresponsive(
+        self, name: str, servers: Mapping[DestKey, Suspicion], full: frozenset[DestKey]
+    ) -> None:
+        """Set the *servers* of the virtual server *name* that fail probes, and the *full* ones."""
+        known = self._items[name].redispatch
+        known.unresponsive, known.full = servers, full
+        self._mark_changed(name)
 
     def starting(self) -> list[str]:
         """Return the names of all virtual servers that may be in a ``slow_start``."""
@@ -429,7 +496,7 @@ class VirtualServers:
                 if item.steps(now):
                     # Servers that return together differ for moments that take_steps may miss.
                     self._steps.setdefault(item.spec.name, {})
-                table.want(entries(item.spec, item.serving(now), group, gone))
+                table.want(item.entries(now, group, gone))
             await time_slice.yield_if_used()
 
 

@@ -1,4 +1,4 @@
-"""Clients that a real server refuses make the director check it at once."""
+"""Clients that a real server refuses make the director probe it at once."""
 
 import asyncio
 import socket
@@ -24,12 +24,14 @@ from support.fullnat_net import (
 )
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.core.redispatch.budget import STRICT_LIMIT
 
 pytestmark = pytest.mark.root
 
 TEXT = (
     f"virtual_server {VIP4} 80 {{\nprotocol TCP\nlb_algo wlc\nlb_kind NAT\ndelay_loop 60\nretry 2\n"
-    f"delay_before_retry 30\nreal_server {SERVER4} 81 {{\nTCP_CHECK {{\n}}\n}}\n}}\n"
+    f"delay_before_retry 30\nreal_server {SERVER4} 81 {{\nTCP_CHECK {{\n}}\n}}\n"
+    f"real_server {SERVER4} 83 {{\n}}\n}}\n"
 )
 
 
@@ -51,8 +53,10 @@ async def test_a_stopped_server_is_out_long_before_its_next_check(tmp_path: Path
                 listener.close()
                 with client, pytest.raises(ConnectionRefusedError):
                     await asyncio.get_running_loop().sock_connect(client, (VIP4, 80))
-                await here.until(lambda: here.named("real_server_down"))
-                assert len(here.named("probe_failed")) == 2
+                await here.until(lambda: here.named("real_server_suspect"))
+                assert not here.named("probe_failed")
+                with network.inside(SERVER), socket.create_server((SERVER4, 81)):
+                    await here.until(lambda: here.named("real_server_cleared"))
 
 
 def knock(sender: socket.socket, count: int, rate: float) -> None:
@@ -65,7 +69,7 @@ def knock(sender: socket.socket, count: int, rate: float) -> None:
 
 
 @pytest.mark.asyncio
-async def test_a_flood_of_refusals_causes_one_check_a_second(tmp_path: Path) -> None:
+async def test_a_flood_of_refusals_causes_few_probes(tmp_path: Path) -> None:
     """The server is healthy at the port of its check, and refuses all clients."""
     with Network() as network:
         run(f"ip -n {network.name(SERVER)} route add default via 10.0.0.1")
@@ -76,12 +80,11 @@ async def test_a_flood_of_refusals_causes_one_check_a_second(tmp_path: Path) -> 
         with listener, sender, network.inside(DIRECTOR):
             run("nft -f -", data=STAND_IN.replace(":8080", ":82"))
             async with site(FakeIpvs(MAINLINE), tmp_path) as here:
-                await here.applied(TEXT)
+                check = "TCP_CHECK {\nconnect_port 81"
+                await here.applied(TEXT.replace(" 81 ", " 82 ").replace("TCP_CHECK {", check))
                 tally = here.director._reconciler.health.tally
                 await here.until(lambda: tally.kinds)
-                (probes,) = tally.kinds.values()
-                before, started = probes.good, time.monotonic()
-                await asyncio.to_thread(knock, sender, 30_000, 10_000)
-                assert 1 <= probes.good - before <= 1 + (time.monotonic() - started)
-                assert len(here.named("client_refused")) == tally.hurried >= 1
-                assert not here.named("real_server_down")
+                await asyncio.to_thread(knock, sender, 50_000, 10_000)
+                assert 1 <= len(here.named("client_refused")) == tally.after_refusals
+                assert tally.after_refusals < STRICT_LIMIT
+                assert not here.named("real_server_suspect")

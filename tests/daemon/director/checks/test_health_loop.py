@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from support import waiting
 from support.fullnat_net import empty_namespace, run
-from support.http_servers import answer, blackhole, http, serving, tcp
+from support.http_servers import answer, blackhole, free_port, http, serving, tcp
 from support.replacing import replace
 from support.waiting import LIMIT
 
@@ -21,6 +21,7 @@ from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import (
     CheckUnknown,
     PoolEffect,
+    ProbeFailed,
     QuorumLost,
     ServerDown,
     ServerUp,
@@ -591,7 +592,7 @@ async def test_checks_that_cannot_keep_up_are_late_and_reported_once(monkeypatch
     assert not any(isinstance(effect, ServerDown) for _, effect in emitted)
 
 
-@pytest.mark.parametrize("cause", ["refusal", "suspect"])
+@pytest.mark.parametrize("cause", ["refusal", "router"])
 async def test_a_kept_connection_does_not_hide_a_closed_port(cause: str) -> None:
     answered = asyncio.Event()
 
@@ -612,5 +613,23 @@ async def test_a_kept_connection_does_not_hide_a_closed_port(cause: str) -> None
             answered.clear()
             await answered.wait()
         assert not effects
-        loop.on_refusal(spec.address) if cause == "refusal" else loop.check_now({spec.address})
+        loop.reconnect([spec.address]) if cause == "refusal" else loop.check_now({spec.address})
         await waiting.until(lambda: any(isinstance(effect, ServerDown) for _, effect in effects))
+
+
+@pytest.mark.parametrize("cause", ["a suspect", "the router"])
+async def test_no_early_check_uses_up_a_retry(cause: str) -> None:
+    closed = replace(http(free_port()), delay_loop=0.05, retry=1, delay_before_retry=1e9)
+    other = replace(
+        closed, port=free_port(), retry=20, delay_before_retry=0.05, address=bytes((127, 0, 0, 2))
+    )
+    async with running() as (loop, effects):
+        pools = {"web": pool_of(closed), "clock": pool_of(other)}
+        for pool in pools.values():
+            for _, checker in pool.checkers:
+                checker.prior = True
+        await loop.replace(pools)
+        await waiting.until(lambda: any(name == "web" for name, _ in effects))
+        loop.start_early([closed]) if cause == "a suspect" else loop.check_now({closed.address})
+        await waiting.until(lambda: any(isinstance(effect, ServerDown) for _, effect in effects))
+    assert [type(effect) for name, effect in effects if name == "web"] == [ProbeFailed]

@@ -1,0 +1,57 @@
+"""Finds the real servers and the checks that a target stands for."""
+
+from collections.abc import Collection, Iterator
+from typing import final
+
+from lvskeeper.core.health.checker import Checker
+from lvskeeper.core.health.pool_server import PoolServer
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch.suspects import Target
+from lvskeeper.daemon.director.redispatch.uses import Use, Uses, connects_to
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
+from lvskeeper.daemon.specs.director import DirectorSpec
+
+
+@final
+class ProbedServers:
+    """Implements :class:`~lvskeeper.core.redispatch.suspects.Servers`.
+
+    During a reload, :attr:`uses` may name servers that no longer exist.
+    """
+
+    def __init__(self, virtual_servers: VirtualServers) -> None:
+        self._virtual_servers = virtual_servers
+        self.uses = Uses(DirectorSpec())
+
+    def is_down(self, use: Use) -> bool:
+        """Return whether the checks have taken the server of *use* down."""
+        server = self._server(use)
+        return server is not None and not server.up
+
+    def is_up(self, target: Target) -> bool:
+        """Return whether a server of *target* is up."""
+        return not all(map(self.is_down, self.uses.of_target(target)))
+
+    def checkers(self, target: Target) -> Iterator[Checker]:
+        """Yield the checks of the servers of *target* that open a connection to their address."""
+        for use in self.uses.of_target(target):
+            if (server := self._server(use)) is not None:
+                address = target.server.address
+                yield from (
+                    checker for checker in server.checkers if connects_to(checker.spec, address)
+                )
+
+    def scheduled_connections(self, port: DestKey) -> int:
+        """Return the part of the budget that the checks of *port* need."""
+        return self.uses.scheduled_connections(port)
+
+    def neighbours(self, targets: Collection[Target]) -> Collection[Target]:
+        """Return the other targets in the virtual servers of *targets*."""
+        names = {use.virtual for target in targets for use in self.uses.of_target(target)}
+        virtuals = filter(None, map(self._virtual_servers.get, sorted(names)))
+        uses = (use for virtual in virtuals for use in self.uses.in_virtual(virtual.spec))
+        return dict.fromkeys(use.target for use in uses if use.target not in targets)
+
+    def _server(self, use: Use) -> PoolServer | None:
+        virtual = self._virtual_servers.get(use.virtual)
+        return virtual.pool.servers.get(use.key) if virtual else None

@@ -1,0 +1,233 @@
+"""Runs the probes and early checks that :class:`Suspects` asks for, and reports the suspects."""
+
+import asyncio
+import time
+from collections.abc import Iterable, Mapping
+from typing import Final, final
+
+from lvskeeper.core.health.pool_effects import PoolEffect, ProbeFailed, ServerDown, ServerUp
+from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, ProbeResult
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch.suspects import Suspects, Target
+from lvskeeper.core.redispatch.weights import Suspicion, all_refuse, joined
+from lvskeeper.daemon.director.base.component import Director
+from lvskeeper.daemon.director.checks.health_loop import HealthLoop
+from lvskeeper.daemon.director.redispatch.probed_servers import ProbedServers
+from lvskeeper.daemon.director.redispatch.prober import Prober
+from lvskeeper.daemon.director.redispatch.uses import Use, Uses
+from lvskeeper.daemon.director.services.virtual_servers import (
+    MAX_MEASURED,
+    VirtualServers,
+    VirtualServerState,
+)
+from lvskeeper.observe.events import redispatch as events
+from lvskeeper.observe.events.health import ClientRefused
+from lvskeeper.units import format_address
+
+UNPROBED_AFTER: Final = 3
+"""Failed probes after which a server that is up, and has never answered, is reported."""
+
+
+@final
+class Probing:
+    """The suspects of all virtual servers."""
+
+    def __init__(
+        self, director: Director, virtual_servers: VirtualServers, health: HealthLoop
+    ) -> None:
+        self._director = director
+        self._emit = director.emit
+        self._virtual_servers = virtual_servers
+        self._health = health
+        self._servers: Final = ProbedServers(virtual_servers)
+        self.suspects: Final = Suspects(self._servers)
+        self._prober: Prober | None = None
+        self._marks: Mapping[ForwardingPath, int] = {}
+        self._changes = 0
+        """The changes of the unresponsive servers that the virtual servers know of."""
+        self._unresponsive: frozenset[Target] = frozenset()
+        self._by_name: dict[str, dict[DestKey, Suspicion]] = {}
+        """The unresponsive servers of each virtual server that has one."""
+        self._reported: dict[str, dict[int, frozenset[DestKey]]] = {}
+        """The suspects among them, as :meth:`VirtualServerState.suspects` returns them."""
+        self.news: Final = asyncio.Event()
+        """Set when :meth:`update` should not wait for its next turn."""
+        self.is_needed: Final = asyncio.Event()
+        """Set while :meth:`update` must run regularly."""
+
+    def follow(self, uses: Uses) -> None:
+        """Continue with the servers of a new configuration."""
+        self._servers.uses = uses
+        self.suspects.follow(uses.by_target, uses.exists, time.monotonic())
+        if uses.by_target or self._reported:
+            self.news.set()
+
+    def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
+        """Use *marks* for probes that reach real servers at the virtual address."""
+        self._marks = marks
+        if self._prober is not None:
+            self._prober.use_marks(marks)
+
+    async def close(self) -> None:
+        """Cancel the running probes."""
+        if (prober := self._prober) is not None:
+            self._prober = None
+            await prober.close()
+
+    def on_refusal(self, server: DestKey) -> None:
+        """Probe *server* if the budget allows, because it has refused a client."""
+        now, uses = time.monotonic(), self._servers.uses
+        self._health.reconnect([server.address])
+        for target in uses.refusing(server):
+            if self.suspects.on_refusal(target, now):
+                self._health.tally.after_refusals += 1
+                self._emit(ClientRefused(format_address(server.address)))
+                for use in uses.of_target(target):
+                    if (virtual := self._virtual_servers.get(use.virtual)) is not None:
+                        virtual.redispatch.refused[use.key] = now
+        self._start_probes()
+
+    def on_health(self, name: str, effects: Iterable[PoolEffect[DestKey]]) -> None:
+        """Learn what the checks of the virtual server *name* have found."""
+        virtual = self._virtual_servers.get(name)
+        if virtual is None or not (virtual.spec.redispatch or name in self._reported):
+            return
+        self.news.set()
+        for effect in effects:
+            if isinstance(effect, ServerUp | ServerDown | ProbeFailed):
+                for target in self._targets(virtual, effect.key):
+                    if isinstance(effect, ServerUp):
+                        self.suspects.on_up(target, time.monotonic())
+                    else:
+                        self.suspects.on_failed_check(target)
+
+    def update(self) -> bool:
+        """Start due probes and checks, and mark the suspects; return whether they may differ."""
+        news, now = self.news.is_set(), time.monotonic()
+        self.suspects.review(now)
+        self._start_probes()
+        self.news.clear()
+        if self.suspects.changes != self._changes:
+            self._find_unresponsive()
+            news = True
+        news |= self._mark_suspects(now, all_of_them=news)
+        self._start_checks()
+        needed = self._servers.uses.by_target or self.suspects.failing or self._reported
+        (self.is_needed.set if needed else self.is_needed.clear)()
+        return news
+
+    def out_of_service(self, uses: list[Use]) -> Use | None:
+        """Return one of *uses* if the clients that wait for their server should leave it."""
+        for use in uses:
+            suspects = self._reported.get(use.virtual, {})
+            if use.key in suspects.get(use.port, suspects.get(0, ())):
+                return use
+        return uses[0] if uses and all(map(self._servers.is_down, uses)) else None
+
+    def _targets(self, virtual: VirtualServerState, key: DestKey) -> Iterable[Target]:
+        return self._servers.uses.targets_of(virtual.spec.name, key)
+
+    def _start_probes(self) -> None:
+        for probe in self.suspects.take_probes(time.monotonic()):
+            if self._prober is None:
+                self._prober = Prober(self._on_result)
+                self._prober.use_marks(self._marks)
+            self._prober.start(probe)
+        if self.suspects.changes != self._changes:
+            self.news.set()
+
+    def _start_checks(self) -> None:
+        if checks := self.suspects.take_checks():
+            self._health.start_early(checks)
+
+    def _on_result(self, target: Target, spec: CheckSpec, result: ProbeResult) -> None:
+        now = time.monotonic()
+        if result.ok:
+            self._note_unprobed(target, "")
+        else:
+            result = self._health.shortages.classify(spec, result, now)
+        self.suspects.on_result(target, result, now)
+        if (state := self.suspects.states.get(target)) is not None and state.failure:
+            self._note_unprobed(target, state.failure)
+        if target in self.suspects.failing:
+            self.is_needed.set()
+        self._start_probes()
+        self._start_checks()
+
+    def _note_unprobed(self, target: Target, reason: str) -> None:
+        """Record why *target* has never answered, or with an empty *reason* that it has."""
+        state = self.suspects.states.get(target)
+        if state is None or state.round_trip is not None or state.failures < UNPROBED_AFTER:
+            return
+        if reason and target in self.suspects.failing:
+            return  # it has answered a check
+        for use in self._servers.uses.by_target.get(target, ()):
+            if (virtual := self._virtual_servers.get(use.virtual)) is None:
+                continue
+            unprobed = virtual.redispatch.unprobed
+            if reason and use.key not in unprobed:
+                self._emit(events.RealServerUnprobed(use.virtual, str(use.key), reason))
+            unprobed[use.key] = reason
+
+    def _find_unresponsive(self) -> None:
+        uses, unresponsive = self._servers.uses, self.suspects.unresponsive
+        self._changes, self._by_name = self.suspects.changes, {}
+        for target, suspicion in unresponsive.items():
+            for use in uses.of_target(target):
+                if suspicion.refuses or uses.moves_clients(use):
+                    servers = self._by_name.setdefault(use.virtual, {})
+                    servers[use.key] = joined(servers.get(use.key), suspicion, use.port)
+        # A check on a kept connection would pass, and end the suspicion.
+        before, self._unresponsive = self._unresponsive, frozenset(unresponsive)
+        self._health.reconnect({target.server.address for target in self._unresponsive - before})
+
+    def _mark_suspects(self, now: float, *, all_of_them: bool) -> bool:
+        """Pass the unresponsive servers to their virtual servers; return whether suspects change.
+
+        Without *all_of_them*, the servers are the same, but orders and connections may have changed
+        who can take their clients.
+        """
+        changed, measured = False, 0
+        for name in sorted(self._by_name.keys() | self._reported.keys()):
+            if (virtual := self._virtual_servers.get(name)) is None:
+                self._reported.pop(name, None)
+                continue
+            servers, full = self._by_name.get(name, {}), frozenset[DestKey]()
+            if servers and virtual.limits_connections:
+                measured += 1
+                full = virtual.full_servers(
+                    self._director.client if measured <= MAX_MEASURED else None
+                )
+            elif not (all_of_them or virtual.spec.redispatch):
+                continue
+            known = virtual.redispatch
+            if (servers, full) != (known.unresponsive, known.full):
+                self._virtual_servers.set_unresponsive(name, servers, full)
+                changed = True
+            self._report(virtual, now)
+            if servers and virtual.pool.has_standby and all_refuse(virtual.pool.serving(), servers):
+                for target in (target for key in servers for target in self._targets(virtual, key)):
+                    self.suspects.on_no_server_left(target, now)
+        return changed
+
+    def _report(self, virtual: VirtualServerState, now: float) -> None:
+        name, unresponsive = virtual.spec.name, virtual.redispatch.unresponsive
+        before = frozenset[DestKey]().union(*self._reported.pop(name, {}).values())
+        if by_port := virtual.suspects(now):
+            self._reported[name] = by_port
+        after = frozenset[DestKey]().union(*by_port.values())
+        for key in sorted(after - before):
+            self._emit(events.RealServerSuspect(name, str(key), unresponsive[key].reason))
+        for key in sorted(before - after):
+            server = virtual.pool.servers.get(key)
+            if server is not None and server.up and server.weight:
+                self._emit(
+                    events.RealServerCleared(name, str(key), self._why_cleared(virtual, key))
+                )
+
+    def _why_cleared(self, virtual: VirtualServerState, key: DestKey) -> str:
+        if key in virtual.redispatch.unresponsive:
+            return "no other real server can take its clients"
+        if any(target in self.suspects.failing for target in self._targets(virtual, key)):
+            return "its budget has no probe left, so the next client tries it"
+        return "it answers again"
