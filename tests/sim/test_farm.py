@@ -1,0 +1,76 @@
+"""No shortcut of the checks fails more clients than keepalived's plain schedule."""
+
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+from sim.farm.director import PLAIN, REDISPATCH, SUSPECTS, play
+from sim.farm.ipvs import SCHEDULERS
+from sim.farm.judge import faults_of
+from sim.farm.servers import Fault
+from sim.farm.stories import KINDS, Story, story_of
+from support.paths import ROOT, TESTS
+
+from lvskeeper.core.redispatch.budget import RESERVE
+
+SEEDS = 4
+"""`make stories` plays many more."""
+WORSE_RELEASE = "87cca85e"
+DEATH = Story(1, (Fault(0, "refuses", 10.5, 30),), rate=20, seconds=30)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_no_story_is_worse_than_with_the_plain_schedule(kind):
+    found = {seed: list(faults_of(story_of(kind, seed))) for seed in range(SEEDS)}
+    assert {seed: faults for seed, faults in found.items() if faults} == {}
+
+
+@pytest.mark.long
+def test_the_stories_find_the_faults_of_a_release_that_had_them(tmp_path):
+    archive = ["git", "-C", ROOT, "archive", WORSE_RELEASE, "lvskeeper"]
+    packed = subprocess.run(archive, check=True, stdout=subprocess.PIPE).stdout
+    subprocess.run(["tar", "-x", "-C", tmp_path], input=packed, check=True)
+    judge = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m", "sim.farm.judge", "0", "7"]
+    printed = subprocess.run(judge, cwd=tmp_path, check=False, stdout=subprocess.PIPE, text=True)
+    found = {line.split()[0] for line in printed.stdout.splitlines()}
+    assert found >= set(KINDS) - {"outage", "overload"}
+
+
+@pytest.mark.parametrize("scheduler", sorted(set(SCHEDULERS) - {"ovf"}))
+def test_a_rolling_restart_fails_no_client_with_redispatch(scheduler):
+    faults = (Fault(0, "refuses", 8, 2), Fault(1, "refuses", 11, 2))
+    story = Story(1, faults, scheduler=scheduler, rate=5, seconds=16)
+    assert play(story, REDISPATCH).failed == 0
+
+
+@pytest.mark.parametrize("delay_loop", [5, 10, 60])
+def test_a_server_that_dies_costs_few_clients(delay_loop):
+    story = replace(DEATH, delay_loop=delay_loop)
+    plain, own, moved = (play(story, mode).failed for mode in (PLAIN, SUSPECTS, REDISPATCH))
+    assert (moved, own <= 5, plain >= 20) == (0, True, True), (plain, own)
+
+
+def test_persistent_clients_leave_a_server_that_refuses_for_longer_than_the_retries():
+    story = replace(DEATH, delay_loop=60, sources=10, lines="persistence_timeout 600")
+    assert play(story, SUSPECTS).failed <= 20
+    assert play(story, PLAIN).failed >= 100
+
+
+def test_a_sorry_server_takes_over_after_the_retries_and_leaves_as_quickly():
+    fault = Fault(0, "refuses", 10.5, 2.5)
+    story = Story(1, (fault,), (1,), delay_loop=9, rate=20, lines="sorry_server 10.0.0.1 81")
+    times = {event.NAME: at for at, event in play(story, SUSPECTS).events}
+    assert 1 <= times["quorum_lost"] - fault.start < 1.3
+    assert times["quorum_gained"] - fault.end < 0.8
+
+
+def test_the_last_server_is_left_to_its_schedule():
+    faults = tuple(Fault(number, "refuses", 20, 5) for number in (0, 1))
+    assert play(Story(1, faults, delay_loop=600), REDISPATCH).count("real_server_down") == 0
+
+
+def test_a_limited_client_gets_a_server_no_more_than_half_of_the_reserve():
+    story = Story(1, limit=30, abuse=20, rate=0.2, seconds=70)
+    plain, own = (play(story, mode) for mode in (PLAIN, REDISPATCH))
+    assert plain.busiest < own.busiest <= plain.busiest + RESERVE / 2 + 1
