@@ -25,6 +25,7 @@ from bench import (
     check,
     checks,
     cluster,
+    first_file,
     footprint,
     ipvs_tool,
     loop_waits,
@@ -86,6 +87,7 @@ def long() -> int:
     module = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m"]
     status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=3600))
     status |= redispatch.main()
+    status |= first_file.main()
     machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=3600)
     return status | run_where_ipvs_is([*module, "bench.counted"], machine)
 

@@ -11,7 +11,8 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
 import root_image
@@ -55,7 +56,9 @@ def haproxy_text(service: Service, *, tuned: bool) -> str:
 
 
 @contextlib.contextmanager
-def balancer(lab: Laboratory, who: str, services: list[Service], folder: Path) -> Iterator[None]:
+def balancer(
+    lab: Laboratory, who: str, services: list[Service], folder: Path, for_haproxy: Callable
+) -> Iterator[None]:
     file = folder / "director.conf"
     if who == "lvskeeper":
         file.write_text(LIPS + "".join(service.text() for service in services))
@@ -67,8 +70,7 @@ def balancer(lab: Laboratory, who: str, services: list[Service], folder: Path) -
         file.write_text("".join(service.text(more="") for service in services))
         command = ["keepalived", "-n", "-C", "--no-syslog", "-f", str(file), *pid_files(folder)]
     else:
-        parts = (haproxy_text(service, tuned="tuned" in who) for service in services)
-        file.write_text("global\n maxconn 2000\n" + "".join(parts))
+        file.write_text("global\n maxconn 2000\n" + "".join(map(for_haproxy, services)))
         command = ["haproxy", "-db", "-f", str(file)]
     lab.director.popen(command, stderr=subprocess.DEVNULL)
     yield
@@ -84,7 +86,8 @@ def failures(who: str, method: str) -> list[Visits]:
         return await service.visits_after_failure(how, seconds=SECONDS, rate=RATE)
 
     async def all_cases() -> list[Visits]:
-        with balancer(lab, who, services, Path(folder)):
+        for_haproxy = partial(haproxy_text, tuned="tuned" in who)
+        with balancer(lab, who, services, Path(folder), for_haproxy):
             hows = (how for _, how in CASES)
             return await asyncio.gather(*map(case, services, hows))
 
