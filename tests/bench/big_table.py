@@ -1,17 +1,18 @@
 """Benchmark of big tables: a small change or question must cost little, whatever their size."""
 
+import contextlib
 import itertools
 import sys
 import time
 from collections.abc import Callable
 from datetime import datetime
-from statistics import median, quantiles
 from typing import Final
 
-from bench.measure import Row, middle_pair, show, show_confirmed, wait_until
+from bench.measure import Row, at_once, middle_pair, show, show_confirmed, wait_until
 from bench.whole_daemon import (
     LIMIT,
     NEVER,
+    ON_ONE_PROCESSOR,
     OWN,
     Daemon,
     against_release,
@@ -108,23 +109,37 @@ def _delays(running: Daemon, event: str, command: str, since: float) -> list[flo
 
 
 def verdicts() -> None:
-    def delay(lines: str) -> float:
-        with daemon(OWN, services(SERVICES, lines=lines, every=10), servers=True) as running:
-            running.wait_until_ready()
-            since = time.time()
-            running.host.run(["nft", "-f", "-"], input_text=REFUSING)
-            delays = _delays(running, "real_server_down", "DEL_DEST", since)
-            time.sleep(2)  # until their clients are reset
-            since = time.time()
-            running.host.run(["nft", "delete table ip failing"])
-            delays += _delays(running, "real_server_up", "NEW_DEST", since)
-            most = quantiles(delays, n=100)[-1]
-            print(f"median {median(delays):.3f} s, 99 % within {most:.3f} s")
-            return max(delays)
+    """Compare two daemons that share a processor, while 5,000 servers fail and return.
 
-    # The longest delay of one run varies by half.
-    runs = [(delay("slow_start 20\non_server_down reset"), delay("")) for _ in range(3)]
-    with_both, without = map(median, zip(*runs, strict=True))
+    Alone, a daemon needs most of a core for this. Its longest delay then depends on how much is
+    left, and so on the speed that the machine has in that minute.
+    """
+
+    def fail(running: Daemon) -> list[float]:
+        since = time.time()
+        running.host.run(["nft", "-f", "-"], input_text=REFUSING)
+        return _delays(running, "real_server_down", "DEL_DEST", since)
+
+    def recover(running: Daemon) -> list[float]:
+        since = time.time()
+        running.host.run(["nft", "delete table ip failing"])
+        return _delays(running, "real_server_up", "NEW_DEST", since)
+
+    def longest_delays() -> list[float]:
+        with contextlib.ExitStack() as stack:
+            both = [
+                stack.enter_context(daemon(OWN, text, servers=True, prefix=ON_ONE_PROCESSOR))
+                for text in texts
+            ]
+            for running in both:
+                running.wait_until_ready()
+            downs = at_once(fail, both)
+            time.sleep(2)  # until their clients are reset
+            return [max(*down, *up) for down, up in zip(downs, at_once(recover, both), strict=True)]
+
+    keywords = ("slow_start 20\non_server_down reset", "")
+    texts = [services(SERVICES, lines=lines, every=10) for lines in keywords]
+    with_both, without = middle_pair(3, longest_delays)
     what = "verdict to kernel, longest of 10,000"
     show(Row(what, with_both, "without both keywords", without, 2, 1.2))
 
