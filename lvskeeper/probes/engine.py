@@ -53,6 +53,7 @@ class Flow(ABC):
     __slots__ = (
         "_engine", "_sock", "_started", "about", "doing", "expires", "granted", "in_epoll", "key",
         "limit", "mask", "number", "offer", "peers", "phase", "remark", "result",
+        "round_trip",
     )  # fmt: skip
 
     _started: float
@@ -84,6 +85,7 @@ class Flow(ABC):
         self.expires: float | None = None
         self.remark = ""
         """A defect of an answer that still passes the check."""
+        self.round_trip: float | None = None
         self.result: ProbeResult | None = None
         """The result, once it has ended."""
 
@@ -139,6 +141,8 @@ class Flow(ABC):
                 self.remark,
                 None,
                 errno,
+                False,
+                self.round_trip,
             )
             self._engine.ended(self)
 

@@ -15,7 +15,7 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.health.spec import CheckSpec, Phase
+from lvskeeper.core.health.spec import KEPT_SYN_INTERVAL, CheckSpec, Phase
 from lvskeeper.probes.engine import Engine
 from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.half_open import HalfOpenFlow, HalfOpenSockets
@@ -26,8 +26,6 @@ from lvskeeper.units import Address
 
 MAX_KEPT: Final = 16_384
 """The limit of idle connections; further checks connect for each probe."""
-SYN_INTERVAL: Final = 20.0
-"""Seconds after which a probe on a kept connection also tests that the server takes new ones."""
 SWEEP_INTERVAL: Final = 2.0
 """Seconds between two searches for idle connections that no probe may use any more."""
 MAX_SWEPT: Final = 1024
@@ -192,7 +190,7 @@ class KeptConnections:
     def needs_syn(self, spec: CheckSpec) -> bool:
         """Return whether a SYN must show first that the server of *spec* takes new connections."""
         flow = self._flows.get(spec)
-        return flow is not None and monotonic() - flow.accepted >= SYN_INTERVAL and flow.idle
+        return flow is not None and monotonic() - flow.accepted >= KEPT_SYN_INTERVAL and flow.idle
 
     def on_syn(self, spec: CheckSpec, *, answered: bool) -> None:
         """Note the result of that SYN. A server that stops may wait for the connection to end."""

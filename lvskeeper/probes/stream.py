@@ -124,6 +124,7 @@ class StreamFlow(ConnectedFlow):
 
     __slots__ = (
         "_cancel_search",
+        "_connecting_since",
         "_ends",
         "_enough_at",
         "_longest",
@@ -135,6 +136,7 @@ class StreamFlow(ConnectedFlow):
         "_unsent",
     )
 
+    _connecting_since: float
     _ends: float
     """When the whole probe must have ended."""
     _enough_at: float
@@ -222,6 +224,7 @@ class StreamFlow(ConnectedFlow):
     def _go(self, step: Step) -> None:
         self.phase, self.doing = Phase.CONNECT, "connecting"
         self._use_protocol(step)
+        self._connecting_since = monotonic()
         self._connect(open_socket(step.to, step.source, socket.SOCK_STREAM), step.to, step.port)
 
     def ready(self, mask: int) -> None:
@@ -233,6 +236,7 @@ class StreamFlow(ConnectedFlow):
         elif self.phase is Phase.CONNECT:
             if mask & FAILED:
                 self._raise_error(sock)
+            self.round_trip = monotonic() - self._connecting_since
             if self._engine.reads_offers and self._step.own:
                 self.offer = read_offer(sock)
             header = header_for(sock) if self._step.header else b""

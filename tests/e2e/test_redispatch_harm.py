@@ -81,7 +81,8 @@ def test_servers_that_all_fail_or_are_overloaded(tmp_path):
         return served(await service.visits(10, rate=40), limit=20)
 
     play(tmp_path, [
-        (Service("NAT"), all_silent),
+        # Its verdict must come while the kernel still notes the SYNs of the first clients.
+        (Service("NAT", "delay_loop 2"), all_silent),
         (Service("FNAT", "syn_proxy", greets=True), all_silent),
         (Service("FNAT", "syn_proxy\ndefence_tcp_drop", greets=True), all_silent),
         (Service("FNAT"), all_silent_for_a_moment),
@@ -129,7 +130,8 @@ def test_forged_syns_make_no_suspect(tmp_path, burst):
             sink = ("link add nowhere type dummy", "link set nowhere up")
             space.ip(*sink, f"route add {FORGED} dev nowhere")
 
-    play(tmp_path, [(Service("DR"), scenario)], prepare=route_nowhere)
+    # The servers run in this process, and answer no check during the burst.
+    play(tmp_path, [(Service("DR", "retry 5"), scenario)], prepare=route_nowhere)
 
 
 @pytest.mark.parametrize(

@@ -228,7 +228,7 @@ async def test_a_syn_shows_that_the_server_takes_no_new_connections(prober, monk
     spec = keeping(listener.sockets[0].getsockname()[1])
     await passes(prober, spec, 2)
     assert prober.first_packets == 1
-    monkeypatch.setattr(kept, "SYN_INTERVAL", 0.05)
+    monkeypatch.setattr(kept, "KEPT_SYN_INTERVAL", 0.05)
     await until(lambda: prober._runner._kept.needs_syn(spec))
     await passes(prober, spec)
     assert (prober.first_packets, server.counts) == (2, [3])

@@ -374,7 +374,7 @@ _VIRTUAL: Final = (
         "redispatch",
         "TCP without persistence: a client whose SYN is refused or not answered reaches another "
         "real server with its next SYN. The server has weight 0 until it answers again, or its "
-        "checks take it down. Works best with a `delay_loop` below 10. Needs Linux 5.12. See "
+        "checks take it down. Works best with a `delay_loop` up to 6. Needs Linux 5.12. See "
         "docs/redispatch.md.",
     ),
     define.value(

@@ -210,8 +210,8 @@ class Checker(msgspec.Struct, eq=False, gc=False):
 
     @property
     def may_start_early(self) -> bool:
-        """Whether a probe beside the schedule would use up no retry, and come sooner than it."""
-        return not (self.failed or self.in_flight or self.fresh)
+        """Whether a probe beside the schedule would use up no retry, and no fall of its damping."""
+        return not (self.failed or self.in_flight or self.fresh or self.spec.damping)
 
     def start_early(self, now: float) -> None:
         """Make an extra probe due *now*; the next scheduled one keeps its time."""

@@ -22,6 +22,9 @@ USER_AGENT: Final = "lvskeeper"
 MAX_NAME: Final = 120
 """The longest part of a command or path that appears in the name of a check, in characters."""
 
+KEPT_SYN_INTERVAL: Final = 20.0
+"""Seconds after which a probe on a kept connection also tests that the server takes new ones."""
+
 
 @final
 class CheckKind(Enum):
@@ -448,6 +451,8 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False):
     """The error of the system; ``ETIMEDOUT`` also if the first packet has got no answer."""
     shortage: bool = False
     """Whether the probe could not run because the director ran out of a resource."""
+    round_trip: float | None = None
+    """Seconds that its last handshake took, if the probe did more than connect."""
 
     @property
     def ok(self) -> bool:

@@ -6,7 +6,8 @@ the probe is *unresponsive*, and :mod:`.weights` decides whether that makes it a
 is up or down is left to its checks, whose retries keep their pauses.
 
 It stays unresponsive until it answers a probe, a check or a client. If its :class:`Budget` has no
-probe left, it gets a *trial* instead: it takes clients again, until one of them fails.
+probe left, clients stand in: it gets a *trial*, in which it takes them again, and a client that
+fails makes it unresponsive. That does not hold while probes have lately shown clients to be wrong.
 
 A server that has never answered the director cannot be unresponsive, because a firewall may admit
 only its clients. With ``redispatch``, each server is probed in advance, which measures the path.
@@ -24,7 +25,7 @@ from msgspec import Struct
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, Phase, ProbeResult, Source
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.redispatch.budget import Budget
+from lvskeeper.core.redispatch.budget import WINDOW, Budget, Scope
 from lvskeeper.core.redispatch.weights import Suspicion
 
 MIN_ANSWER_TIMEOUT: Final = 0.1
@@ -32,6 +33,8 @@ MIN_ANSWER_TIMEOUT: Final = 0.1
 MAX_ANSWER_TIMEOUT: Final = 2.0
 ACK_TIMEOUT: Final = 0.25
 """Seconds. The least wait with DR and TUN, where it includes the round trip of the client."""
+LAST_PROBE_DELAY: Final = 0.45
+"""Seconds. The least wait before the last probe of a budget; it still ends before the next SYN."""
 BACKOFF: Final = 4
 """Factor by which each unanswered probe lengthens the timeout, in case the path has slowed."""
 FIRST_PROBE_INTERVALS: Final = (1.0, 5.0, 20.0, 60.0)
@@ -42,6 +45,10 @@ MIN_SYN_INTERVAL: Final = 0.07
 """Seconds between them, or more than a round trip if that is longer."""
 KERNEL_SYN_INTERVAL: Final = 1.0
 """Seconds after which the kernel repeats a SYN."""
+MIN_LASTING_DELAY: Final = 1.0
+"""Seconds that a refusal must last before persistent clients lose their server."""
+NEIGHBOUR_INTERVAL: Final = 0.1
+"""Seconds between two searches for the neighbours of servers that have failed."""
 MAX_PROBES: Final = 64
 """Probes at a time. Those in advance get half of them."""
 
@@ -67,8 +74,8 @@ class Servers(Protocol):
     def checkers(self, target: Target) -> Iterable[Checker]:
         """Return their checks that open a connection to their address."""
 
-    def scheduled_connections(self, port: DestKey) -> int:
-        """Return the part of the budget that the checks of *port* need."""
+    def scope(self, port: DestKey) -> Scope:
+        """Return the scope of the budget that *port* draws on."""
 
     def neighbours(self, targets: Collection[Target]) -> Iterable[Target]:
         """Return the other targets in the virtual servers of *targets*."""
@@ -99,10 +106,12 @@ class ProbeState(Struct, gc=False):
     """Probes in a row that have got neither an answer nor a refusal."""
     began: float = -inf
     """When the last probe with a result, or the last trial, began."""
+    refused: float = -inf
+    """When it last refused a probe."""
     served: float = -inf
-    """When it was last seen to answer a client."""
+    """When it was last seen to answer a client, or a check while it was failing."""
     next_probe: float = -inf
-    """When the next probe in advance is due."""
+    """When the next probe in advance is due; infinite if none is needed."""
 
     @property
     def answer_timeout(self) -> float:
@@ -123,8 +132,6 @@ class Failure(Struct, gc=False):
     tried: float
     """When it last failed, or was last tried."""
     next_try: float
-    lasting_from: float = inf
-    """When its suspicion will become a lasting one."""
     checked_early: bool = False
 
 
@@ -152,12 +159,16 @@ class Suspects:
         self._in_advance: Collection[Target] = ()
         self._just_failed: set[Target] = set()
         """Targets that have just failed, so that their neighbours are needed."""
+        self._searched = -inf
         self._checks: dict[CheckSpec, None] = {}
 
     def follow(
         self, in_advance: Collection[Target], exists: Callable[[Target], bool], now: float
-    ) -> None:
-        """Continue after a reload; what is known of the targets that still exist stays."""
+    ) -> list[Target]:
+        """Continue after a reload, and return the targets whose probes must be cancelled.
+
+        What is known of the targets that still exist stays.
+        """
         before, self._in_advance = self._in_advance, in_advance
         self.states = {target: state for target, state in self.states.items() if exists(target)}
         for target in in_advance:
@@ -171,9 +182,15 @@ class Suspects:
                 self._end_failure(target)
         self._first = {target: None for target in self._first if target in self.states}
         self._just_failed.intersection_update(self.states)
-        ports = {target.server for target in self.states}
-        self._budgets = {port: found for port, found in self._budgets.items() if port in ports}
+        addresses = {target.server.address for target in self.states}
+        self._budgets = {
+            key: kept for key, kept in self._budgets.items() if key.address in addresses
+        }
         self.changes += 1
+        gone = [target for target in self._running if target not in self.states]
+        for target in gone:
+            del self._running[target]
+        return gone
 
     def on_up(self, target: Target, now: float) -> None:
         """Note that checks have brought a server of *target* up."""
@@ -184,12 +201,19 @@ class Suspects:
     def on_failed_check(self, target: Target) -> None:
         """Note that a check of a server of *target* has failed."""
         self._just_failed.add(target)
-        if target in self.unresponsive and not self._servers.is_up(target):
-            self._withdraw(target)
 
     def on_refusal(self, target: Target, now: float) -> bool:
         """Note that *target* has refused a client; return whether that asks for a probe."""
         state = self.states.setdefault(target, ProbeState())
+        # Without a probe, only a server that has lately refused one is believed to refuse all.
+        is_sure = now - state.refused < 2 * WINDOW
+        return self._on_client(
+            target, Suspicion(now, "it refuses clients", refuses=True), is_sure=is_sure
+        )
+
+    def _on_client(self, target: Target, suspicion: Suspicion, *, is_sure: bool) -> bool:
+        """Note that a client has failed; *is_sure* says whether that can stand in for a probe."""
+        now = suspicion.since
         if target in self.unresponsive or target in self._running or target in self._first:
             return False
         if not self._servers.is_up(target):
@@ -197,14 +221,20 @@ class Suspects:
         if (failure := self.failing.get(target)) is not None:
             self._suspect(target, failure, now)  # its trial has failed
             return False
-        if state.round_trip is None and not any(
+        if not self._has_answered(target):
+            return False
+        budget = self._budget(target)
+        if budget.left_for_clients(now) > 0:
+            self._first[target] = None
+            return True
+        if is_sure and not budget.was_wasted(now):
+            self._suspect(target, self._begin_failure(target, suspicion), now)
+        return False
+
+    def _has_answered(self, target: Target) -> bool:
+        return self.states[target].round_trip is not None or any(
             checker.answers for checker in self._checkers_of_port(target)
-        ):
-            return False
-        if not self._budget(target).admits_client(now):
-            return False
-        self._first[target] = None
-        return True
+        )
 
     def is_unexplained(self, target: Target, sent: float) -> bool:
         """Return whether *target* has given no sign since a SYN left for it at the time *sent*."""
@@ -219,9 +249,15 @@ class Suspects:
 
     def on_waiting(self, target: Target, sent: float, now: float, *, direct: bool) -> None:
         """Note that a SYN which left at *sent* has no answer; *direct* means DR or TUN."""
-        timeout = max(self.states[target].answer_timeout, ACK_TIMEOUT if direct else 0.0)
-        if now - sent >= timeout and self.is_unexplained(target, sent):
-            self.on_refusal(target, now)
+        if self.is_unexplained(target, sent) and self._is_overdue(target, sent, now, direct=direct):
+            self._on_client(target, Suspicion(now, "it answers no client"), is_sure=True)
+
+    def _is_overdue(self, target: Target, sent: float, now: float, *, direct: bool) -> bool:
+        if now - sent < max(self.states[target].answer_timeout, ACK_TIMEOUT if direct else 0.0):
+            return False
+        if now - sent >= LAST_PROBE_DELAY or target in self.failing:
+            return True
+        return self._budget(target).left_for_clients(now) > 1
 
     def is_decided(self, target: Target, sent: float, now: float) -> bool:
         """Return whether no probe will follow from a SYN that left at *sent*."""
@@ -229,7 +265,7 @@ class Suspects:
         if state.round_trip is None or sent < state.began:
             return now - sent >= MIN_ANSWER_TIMEOUT
         probing = target in self._running or target in self._first
-        return now - sent >= state.answer_timeout and not probing
+        return not probing and self._is_overdue(target, sent, now, direct=False)
 
     def on_no_server_left(self, target: Target, now: float) -> None:
         """Begin the checks of *target* now, because a sorry or backup server waits for them.
@@ -243,21 +279,28 @@ class Suspects:
 
     def review(self, now: float) -> None:
         """End the failures that checks have disproved, and try the other failing targets again."""
+        if self._just_failed and now - self._searched >= NEIGHBOUR_INTERVAL:
+            self._searched = now
+            self._call_neighbours(now)
+        for target, failure in list(self.failing.items()):
+            if _has_passed(failure):
+                self.states[target].served = now  # so that a running probe does not count
+                self._end_failure(target)
+            elif failure.next_try <= now and target not in self._running:
+                self._try_again(target, failure, now)
+
+    def _call_neighbours(self, now: float) -> None:
+        """Try the servers that are out, because others have just failed."""
         failed, self._just_failed = self._just_failed, set()
-        for target in self._servers.neighbours(failed) if failed else ():
+        for target in failed & self.unresponsive.keys():
+            if not self._servers.is_up(target):
+                self._withdraw(target)
+        for target in self._servers.neighbours(failed):
             if (failure := self.failing.get(target)) is not None:
                 soonest = failure.tried + self._budget(target).pause(0.0)
                 failure.next_try = min(failure.next_try, soonest)
             elif not self._servers.is_up(target):
                 self._check(target, self._refused_checkers(target), now)
-        for target, failure in list(self.failing.items()):
-            if _has_passed(failure):
-                self._end_failure(target)
-                continue
-            if failure.next_try <= now and target not in self._running:
-                self._try_again(target, failure, now)
-            if failure.lasting_from <= now and target in self.unresponsive:
-                self._suspect(target, failure, now)
 
     def take_checks(self) -> list[CheckSpec]:
         """Return the checks to run at once, beside their schedule."""
@@ -285,13 +328,13 @@ class Suspects:
         """Let a check stand in for the probe in advance, to save a strict budget for failures."""
         if not (self._budget(target).is_strict and (checkers := self._checkers_of_port(target))):
             return False
-        passed = [
-            checker.last.elapsed
-            for checker in checkers
-            if checker.last is not None and checker.last.ok
-        ]
-        state.round_trip = min(passed, default=None)
-        self._repeat_in_advance(target, state, now)
+        results = (checker.last for checker in checkers)
+        passed = [last.round_trip or last.elapsed for last in results if last and last.ok]
+        state.round_trip, state.next_probe = min(passed, default=state.round_trip), inf
+        if state.round_trip is None:
+            self._repeat_in_advance(target, state, now)
+        elif state.round_trip > _STEP:  # the first check has waited for ARP, too
+            self._probe_in_advance(target, now + WINDOW)
         return True
 
     def _due(self, now: float) -> Iterator[Target]:
@@ -306,15 +349,12 @@ class Suspects:
             if target not in self._in_advance or target in self._running:
                 continue
             state = self.states[target]
-            unknown = state.next_probe == due and state.round_trip is None
-            if unknown and not self._learns_from_check(target, state, now):
+            if state.next_probe == due and not self._learns_from_check(target, state, now):
                 yield target
 
     def on_result(self, target: Target, result: ProbeResult, now: float) -> None:
         """Process the result of the probe of *target*."""
-        began = self._running.pop(target)
-        if (state := self.states.get(target)) is None:
-            return  # a reload has removed it
+        began, state = self._running.pop(target), self.states[target]
         if result.phase is Phase.INTERNAL:  # it says nothing about the server
             self._repeat_in_advance(target, state, now)
             return
@@ -329,15 +369,20 @@ class Suspects:
             self._repeat_in_advance(target, state, now)
 
     def _on_answer(self, target: Target, state: ProbeState, round_trip: float, now: float) -> None:
-        before = state.round_trip
+        before, is_advance = state.round_trip, state.next_probe <= state.began
         if target in self.failing:
             self._end_failure(target)
             self._check(target, self._refused_checkers(target), now)
-        elif before is not None or target not in self._in_advance:
+        elif not (is_advance and target in self._in_advance):
             self._budget(target).on_needless_probe(now)
-        # A timeout that is too short makes a suspect, so it rises at once, and falls slowly.
-        smoothed = round_trip if before is None else before + (round_trip - before) / 4
-        state.round_trip = max(round_trip, smoothed)
+        state.next_probe = inf
+        if before is None or is_advance:
+            state.round_trip = round_trip
+            if before is None and round_trip > _STEP and target in self._in_advance:
+                self._probe_in_advance(target, now)  # the first has waited for ARP, too
+        else:
+            # A timeout that is too short makes a suspect, so it rises at once, and falls slowly.
+            state.round_trip = max(round_trip, before + (round_trip - before) / 4)
         state.failure, state.failures, state.timeouts = "", 0, 0
 
     def _on_failure(
@@ -347,31 +392,32 @@ class Suspects:
         state.failure = "no answer to a probe" if silent else result.detail
         state.failures += 1
         state.timeouts = state.timeouts + 1 if silent else 0
+        refuses = result.errno == ECONNREFUSED
         if (failure := self.failing.get(target)) is None:
-            checkers = self._checkers_of_port(target)
-            if state.round_trip is None and not any(checker.answers for checker in checkers):
+            if not self._has_answered(target):
                 self._repeat_in_advance(target, state, now)
                 return
-            suspicion = Suspicion(now, state.failure)
-            failure = self.failing[target] = Failure(suspicion, checkers, now, now)
-            self._just_failed.add(target)
-        failure.suspicion = failure.suspicion._replace(
-            reason=state.failure, refuses=result.errno == ECONNREFUSED
-        )
+            failure = self._begin_failure(target, Suspicion(now, state.failure))
+        if refuses:
+            state.refused = now
+        failure.suspicion = failure.suspicion._replace(reason=state.failure, refuses=refuses)
         if self._servers.is_up(target):
             self._suspect(target, failure, now)
 
+    def _begin_failure(self, target: Target, suspicion: Suspicion) -> Failure:
+        self._just_failed.add(target)
+        checkers = self._checkers_of_port(target)
+        self.failing[target] = Failure(suspicion, checkers, suspicion.since, suspicion.since)
+        return self.failing[target]
+
     def _suspect(self, target: Target, failure: Failure, now: float) -> None:
-        since, refuses = failure.suspicion.since, failure.suspicion.refuses
+        """Make *target* unresponsive, because it has failed a probe or a client just now."""
+        lasted = now - failure.suspicion.since
         if target not in self.unresponsive:
-            failure.tried = now
-            failure.next_try = now + self._budget(target).pause(now - since)
-        retries = (
-            checker.spec.retry * checker.spec.delay_before_retry for checker in failure.checkers
-        )
-        lasting_from = since + min(retries, default=inf) if refuses else inf
-        is_lasting = lasting_from <= now
-        failure.lasting_from = inf if is_lasting else lasting_from
+            failure.tried, failure.next_try = now, now + self._budget(target).pause(lasted)
+        specs = (checker.spec for checker in failure.checkers)
+        retries = min((spec.retry * spec.delay_before_retry for spec in specs), default=inf)
+        is_lasting = failure.suspicion.refuses and lasted >= max(retries, MIN_LASTING_DELAY)
         failure.suspicion = failure.suspicion._replace(is_lasting=is_lasting)
         if self.unresponsive.get(target) != failure.suspicion:
             self.unresponsive[target] = failure.suspicion
@@ -383,6 +429,7 @@ class Suspects:
         if self._servers.is_up(target):
             self._again[target] = None
             return
+        self._withdraw(target)
         refused = self._refused_checkers(target)
         if sooner := [checker for checker in refused if pause < checker.spec.delay_loop]:
             self._check(target, sooner, now)
@@ -422,9 +469,10 @@ class Suspects:
         ]
 
     def _budget(self, target: Target) -> Budget:
-        budget = self._budgets.get(target.server) or Budget()
-        self._budgets[target.server] = budget
-        budget.scheduled = self._servers.scheduled_connections(target.server)
+        scope = self._servers.scope(target.server)
+        key = DestKey(target.server.address, scope.port)
+        budget = self._budgets[key] = self._budgets.get(key) or Budget()
+        budget.scheduled = scope.scheduled
         return budget
 
     def _repeat_in_advance(self, target: Target, state: ProbeState, now: float) -> None:

@@ -314,14 +314,14 @@ def _view_server(
         backup=server.backup,
         reset_after=server.reset_after,
         refused_client=None if refused_at is None else max(0.0, now - refused_at),
-        redispatch=_view_redispatch(virtual, share.key, now, suspect=suspect),
+        redispatch=_view_redispatch(virtual, share, now, suspect=suspect),
     )
 
 
 def _view_redispatch(
-    virtual: VirtualServerState, key: DestKey, now: float, *, suspect: bool
+    virtual: VirtualServerState, share: Share[DestKey], now: float, *, suspect: bool
 ) -> RedispatchView | None:
-    known = virtual.redispatch
+    known, key = virtual.redispatch, share.key
     if not (virtual.spec.redispatch or key in known.unresponsive):
         return None
     if not virtual.pool.servers[key].up:
@@ -329,7 +329,10 @@ def _view_redispatch(
     if (suspicion := known.unresponsive.get(key)) is None:
         return RedispatchView(known.moved[key], unprobed=known.unprobed.get(key, ""))
     lasts = max(0.0, now - suspicion.since)
-    return RedispatchView(known.moved[key], suspect, suspicion.reason, lasts)
+    reason = suspicion.reason
+    if suspect and not share.live:
+        reason += "; it has left the table, so that its persistent clients go elsewhere"
+    return RedispatchView(known.moved[key], suspect, reason, lasts)
 
 
 def _view_checks(checkers: Iterable[Checker], now: float) -> tuple[CheckView, ...]:

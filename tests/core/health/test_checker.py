@@ -411,6 +411,12 @@ def test_an_early_probe_leaves_the_schedule_as_it_is(prior, result) -> None:
     assert (checker.started, checker.due) == (3, 10)
 
 
+def test_no_probe_starts_early_with_damping() -> None:
+    checker = Checker(replace(SPEC, damping=(2, 60)), 0)
+    play(checker, "+")
+    assert not checker.may_start_early
+
+
 def test_no_probe_starts_early_amid_the_retries() -> None:
     checker = Checker(replace(SPEC, retry=2, delay_before_retry=30), 0, prior=True)
     checker.on_start(1)

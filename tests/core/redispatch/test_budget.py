@@ -3,16 +3,16 @@
 import pytest
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Url
-from lvskeeper.core.redispatch.budget import WINDOW, Budget, scheduled_connections
+from lvskeeper.core.redispatch.budget import WINDOW, Budget, Scope, scopes_of
 
 
-def check(delay_loop, **more):
-    return CheckSpec(CheckKind.HTTP, bytes(4), 80, delay_loop=delay_loop, **more)
+def check(delay_loop, port=80, **more):
+    return CheckSpec(CheckKind.HTTP, bytes(4), port, delay_loop=delay_loop, **more)
 
 
 def budget_for(*checks):
     budget = Budget()
-    budget.scheduled = scheduled_connections(checks)
+    budget.scheduled = scopes_of(checks).get(80, Scope(80, 0)).scheduled
     return budget
 
 
@@ -21,27 +21,33 @@ def budget_for(*checks):
     [
         ([check(2)], 16, 30),
         ([check(5)], 7, 30),
-        ([check(9)], 5, 30),
+        ([check(6)], 6, 30),
+        ([check(7)], 5, 0),
+        ([check(8)], 4, 1),
         ([check(10)], 4, 1),
         ([check(15)], 3, 2),
-        ([check(60)], 2, 3),
+        ([check(60)], 1, 4),
         ([], 0, 5),
-        ([check(60), check(60, alpha=True)], 2, 3),
-        ([check(60), check(30)], 4, 1),
+        ([check(5, reconnect_interval=300)], 3, 2),
+        ([check(5, reconnect_interval=5)], 7, 30),
+        ([check(60), check(60, alpha=True)], 1, 4),
+        ([check(60), check(30)], 3, 2),
         ([check(15, urls=(Url("/a"), Url("/b")))], 6, 30),
+        ([check(20), check(20, 22), check(2, 443)], 4, 1),
+        ([check(15), check(15, 443)], 3, 2),
     ],
 )
 def test_the_figures_of_the_manual(checks, scheduled, more):
     budget = budget_for(*checks)
     assert budget.scheduled == scheduled
     assert sum(budget.spend(1, step / 10) for step in range(300)) == more
-    assert budget.spend(1, WINDOW + 0.01)
+    assert budget.spend(more, WINDOW + 3.0)
 
 
 def test_clients_leave_half_of_the_reserve_for_a_failure():
     budget, started = budget_for(check(5)), 0
     for now in (step / 10 for step in range(300)):
-        if budget.admits_client(now) and budget.spend(1, now):
+        if budget.left_for_clients(now) and budget.spend(1, now):
             budget.on_needless_probe(now)
             started += 1
     assert started == 14

@@ -7,7 +7,7 @@ import pytest
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.redispatch.budget import scheduled_connections
+from lvskeeper.core.redispatch.budget import Scope, scopes_of
 from lvskeeper.core.redispatch.suspects import MAX_PROBES, Suspects, Target
 
 OK = ProbeResult(Phase.DONE, elapsed=0.001)
@@ -43,9 +43,9 @@ class Farm:
     def checkers(self, one):
         return [self.checks[one]] if one in self.checks else []
 
-    def scheduled_connections(self, port):
-        specs = (checker.spec for checker in self.checks.values())
-        return scheduled_connections(spec for spec in specs if (spec.address, spec.port) == port)
+    def scope(self, port):
+        specs = [one.spec for one in self.checkers(Target(port, ANYWHERE, None))]
+        return scopes_of(specs).get(port.port, Scope(port.port, 0))
 
     def neighbours(self, targets):
         return [one for one in self.checks if one not in targets]
@@ -99,6 +99,14 @@ def test_a_syn_that_is_overdue_starts_a_probe(round_trip, direct, delay, probe):
     assert not farm.suspects.unresponsive
 
 
+def test_the_last_probe_of_a_budget_needs_a_longer_wait():
+    farm = Farm(A, delay_loop=10)
+    farm.suspects.on_waiting(A, 10.0, 10.4, direct=False)
+    assert farm.due(10.4) == []
+    farm.suspects.on_waiting(A, 10.0, 10.5, direct=False)
+    assert farm.probe(OK, 10.5) == [A]
+
+
 @pytest.mark.parametrize("answered", ["a probe", "another client"])
 def test_an_answer_explains_the_earlier_syns(answered):
     farm = Farm(A)
@@ -136,6 +144,23 @@ def test_one_answer_ends_a_suspicion(answered):
     assert (farm.due(20.0), farm.suspects.unresponsive) == ([], {})
 
 
+def test_a_probe_from_before_a_passed_check_makes_no_suspect():
+    farm = Farm(A).fail(A, 10.0, SILENT)
+    assert farm.due(10.5)
+    farm.check(A, OK, 10.7)
+    farm.due(10.8)
+    farm.suspects.on_result(A, SILENT, 10.9)
+    assert not farm.suspects.failing
+
+
+def test_a_far_server_is_measured_again_without_the_wait_for_arp():
+    farm = Farm(A, in_advance=False)
+    farm.suspects.follow([A], bool, 1.0)
+    for elapsed in (0.2, 0.1):
+        assert farm.probe(ProbeResult(Phase.DONE, elapsed=elapsed), 1.0) == [A]
+    assert (farm.suspects.states[A].round_trip, farm.due(100.0)) == (0.1, [])
+
+
 def test_a_check_of_another_port_ends_no_suspicion():
     farm = Farm(A, port=81).fail(A, 10.0)
     farm.check(A, OK, 10.2)
@@ -167,11 +192,27 @@ def test_without_budget_the_clients_try_the_server():
     assert (farm.due(11.6), [*farm.suspects.unresponsive]) == ([], [A])
 
 
-def test_a_refusal_lasts_once_the_retries_would_have_ended():
-    farm = Farm(A).fail(A, 10.0)
-    for now in (10.9, 11.0):
+@pytest.mark.parametrize(("delay_loop", "lasting_from"), [(5, 11.0), (60, 11.5)])
+def test_a_refusal_lasts_once_a_probe_after_the_retries_has_shown_it(delay_loop, lasting_from):
+    farm = Farm(A, delay_loop=delay_loop).fail(A, 10.0)
+    for now in (10.5, 10.9, 11.0, 11.4, 11.5):
         farm.probe(REFUSED, now)
-        assert farm.suspects.unresponsive[A].is_lasting is (now == 11.0)
+        assert farm.suspects.unresponsive[A].is_lasting is (now >= lasting_from)
+
+
+@pytest.mark.parametrize("sign", ["refusal", "waiting"])
+@pytest.mark.parametrize("first", [REFUSED, OK])
+def test_without_a_probe_clients_decide_unless_they_were_wrong(first, sign):
+    farm = Farm(A, delay_loop=10)
+    farm.suspects.on_refusal(A, 10.0)
+    farm.probe(first, 10.0)
+    farm.check(A, OK, 11.0)
+    assert (farm.due(11.0), farm.suspects.failing) == ([], {})
+    if sign == "refusal":
+        farm.suspects.on_refusal(A, 20.0)
+    else:
+        farm.suspects.on_waiting(A, 19.5, 20.0, direct=False)
+    assert (farm.due(20.0), A in farm.suspects.unresponsive) == ([], first is REFUSED)
 
 
 @pytest.mark.parametrize(("result", "checks"), [(REFUSED, 1), (SILENT, 0)])
@@ -179,7 +220,7 @@ def test_only_a_server_that_has_refused_is_checked_beside_its_schedule(result, c
     farm = Farm(A).fail(A, 10.0, result)
     for now in (10.1, 10.2):
         farm.check(A, result, now)
-    assert (farm.suspects.unresponsive, farm.due(10.5)) == ({}, [])
+    assert (farm.due(10.5), farm.suspects.unresponsive) == ([], {})
     assert len(farm.suspects.take_checks()) == checks
     farm.probe_times(result, 11, 60)
     assert not farm.suspects.failing
@@ -251,6 +292,5 @@ def test_waiting_clients_come_before_the_probes_in_advance():
 def test_a_reload_may_remove_a_server_during_its_probe():
     farm = Farm(A).fail(A, 10.0)
     assert farm.due(11.0)
-    farm.suspects.follow([B], B.__eq__, 11.0)
-    farm.suspects.on_result(A, REFUSED, 11.0)
+    assert farm.suspects.follow([B], B.__eq__, 11.0) == [A]
     assert (farm.suspects.failing, farm.probe(OK, 12.0)) == ({}, [B])

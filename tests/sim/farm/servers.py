@@ -106,11 +106,14 @@ class Probes:
             if done > arrives + spec.connect_timeout:
                 self._end(name, began, arrives + spec.connect_timeout, Phase.TIMEOUT)
             else:
-                self._end(name, began, done, Phase.DONE if good else Phase.STATUS)
+                phase = Phase.DONE if good else Phase.STATUS
+                self._end(name, began, done, phase, round_trip=arrives - now)
 
-    def _end(self, name, began, at, phase, number=0):
+    def _end(self, name, began, at, phase, number=0, **more):
         detail = "" if phase is Phase.DONE else phase.value
-        result = ProbeResult(phase, detail, at - began, errno=number)
+        # The results of a release may lack a field.
+        more = {name: more[name] for name in more.keys() & ProbeResult.__struct_fields__}
+        result = ProbeResult(phase, detail, at - began, errno=number, **more)
         self._timers[name] = self._loop.call_at(at, self._report, name, result)
 
     def _report(self, name, result):

@@ -76,7 +76,7 @@ def _usual(chance, schedulers=SCHEDULERS):
         scheduler=scheduler,
         method=chance.choice(("NAT", "NAT", "NAT", "DR")),
         check=chance.choice((TCP, HTTP)),
-        delay_loop=chance.choice((2, 5, 6, 10, 15, 60)),
+        delay_loop=chance.choice((2, 5, 6, 7, 10, 15, 60)),
         rate=chance.choice((2, 10, 20)),
     )
 
@@ -118,6 +118,14 @@ def outage(chance):
     return replace(story, faults=(fault,))
 
 
+def crash_loop(chance):
+    story, start = _usual(chance, SPREADING), chance.uniform(5, 15)
+    up, down = chance.uniform(0.5, 9), chance.uniform(0.3, 4)
+    how = chance.choice(("refuses", "refuses", "silent"))
+    starts = (start + number * (up + down) for number in range(int(35 / (up + down))))
+    return replace(story, faults=tuple(Fault(0, how, at, down) for at in starts))
+
+
 def overload(chance):
     story = _loaded(_usual(chance, SPREADING), chance.choice((0.9, 1.0, 1.1, 1.5)))
     return replace(story, seconds=40)
@@ -132,7 +140,11 @@ def slow_path(chance):
 def rate_limit(chance):
     """The servers have the rules of ``ufw limit``, which their checks stay below."""
     story = replace(
-        _usual(chance), delay_loop=chance.choice((10, 15, 30, 60)), limit=5, rate=4, seconds=75
+        _usual(chance),
+        delay_loop=chance.choice((8, 9, 10, 15, 30, 60)),
+        limit=5,
+        rate=4,
+        seconds=75,
     )
     if chance.random() < 0.5:
         return replace(story, abuse=len(story.weights))
@@ -170,7 +182,8 @@ def hashes(chance):
 KINDS = {
     kind.__name__: kind
     for kind in (
-        restarts, outage, overload, slow_path, rate_limit, long_retries, thresholds, hashes,
+        restarts, outage, crash_loop, overload, slow_path, rate_limit, long_retries, thresholds,
+        hashes,
     )
 }  # fmt: skip
 

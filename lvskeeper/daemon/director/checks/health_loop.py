@@ -384,11 +384,13 @@ class HealthLoop:
         self._runner.reconnect(addresses)
 
     def start_early(self, requests: Iterable[CheckSpec]) -> None:
-        """Probe *requests* once beside their schedule, unless that would use up a retry."""
+        """Probe *requests* once beside their schedule, if all their checks allow that."""
         now = monotonic()
         for request in requests:
             target = self._targets.by_spec.get(request)
-            if target in self._wheel and target is not None and _may_repeat(target):
+            if target is None or target not in self._wheel:
+                continue
+            if all(member.checker.may_start_early for member in target.members):
                 for member in target.members:
                     member.checker.start_early(now)
                 self._wheel.add(target, now)

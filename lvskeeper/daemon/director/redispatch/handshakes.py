@@ -98,7 +98,8 @@ class Handshakes(Component):
     def jobs(self) -> Iterator[Job]:
         update, probing = self._moves.update, self._probing
         yield Job("waiting clients", update, POLL_INTERVAL, wait=probing.is_needed.wait)
-        yield Job("suspects", update, wait=probing.news.wait)
+        # The pause joins the news of many servers that fail together.
+        yield Job("suspects", update, share=1.0, longest=POLL_INTERVAL, wait=probing.news.wait)
 
     @override
     def on_health(

@@ -6,6 +6,7 @@ from typing import final
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool_server import PoolServer
 from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch.budget import Scope
 from lvskeeper.core.redispatch.suspects import Target
 from lvskeeper.daemon.director.redispatch.uses import Use, Uses, connects_to
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
@@ -41,16 +42,15 @@ class ProbedServers:
                     checker for checker in server.checkers if connects_to(checker.spec, address)
                 )
 
-    def scheduled_connections(self, port: DestKey) -> int:
-        """Return the part of the budget that the checks of *port* need."""
-        return self.uses.scheduled_connections(port)
+    def scope(self, port: DestKey) -> Scope:
+        """Return the scope of the budget that *port* draws on."""
+        return self.uses.scope(port)
 
     def neighbours(self, targets: Collection[Target]) -> Collection[Target]:
         """Return the other targets in the virtual servers of *targets*."""
         names = {use.virtual for target in targets for use in self.uses.of_target(target)}
-        virtuals = filter(None, map(self._virtual_servers.get, sorted(names)))
-        uses = (use for virtual in virtuals for use in self.uses.in_virtual(virtual.spec))
-        return dict.fromkeys(use.target for use in uses if use.target not in targets)
+        found = (target for name in sorted(names) for target in self.uses.in_virtual(name))
+        return dict.fromkeys(target for target in found if target not in targets)
 
     def _server(self, use: Use) -> PoolServer | None:
         virtual = self._virtual_servers.get(use.virtual)

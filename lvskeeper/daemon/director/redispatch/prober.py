@@ -31,6 +31,14 @@ class Prober:
         self._missing[probe.target] = probe.syns
         self._send(probe, 0)
 
+    def cancel(self, target: Target) -> None:
+        """End the probe of *target* without a result."""
+        if (timer := self._timers.pop(target, None)) is not None:
+            timer.cancel()
+        for number in range(SYNS):
+            self._runner.cancel((target, number))
+        del self._missing[target], self._specs[target]
+
     async def close(self) -> None:
         """Cancel all probes."""
         for timer in self._timers.values():
@@ -58,9 +66,6 @@ class Prober:
             self._missing[target] -= 1
             if self._missing[target]:
                 return
-        if (timer := self._timers.pop(target, None)) is not None:
-            timer.cancel()
-        for number in range(SYNS):
-            self._runner.cancel((target, number))
-        del self._missing[target]
-        self._on_result(target, self._specs.pop(target), result)
+        spec = self._specs[target]
+        self.cancel(target)
+        self._on_result(target, spec, result)

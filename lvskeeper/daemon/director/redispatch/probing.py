@@ -3,6 +3,8 @@
 import asyncio
 import time
 from collections.abc import Iterable, Mapping
+from heapq import nsmallest
+from math import inf
 from typing import Final, final
 
 from lvskeeper.core.health.pool_effects import PoolEffect, ProbeFailed, ServerDown, ServerUp
@@ -50,6 +52,8 @@ class Probing:
         """The unresponsive servers of each virtual server that has one."""
         self._reported: dict[str, dict[int, frozenset[DestKey]]] = {}
         """The suspects among them, as :meth:`VirtualServerState.suspects` returns them."""
+        self._measured_at: dict[str, float] = {}
+        """When the connections of each of them were last read, if it limits them."""
         self.news: Final = asyncio.Event()
         """Set when :meth:`update` should not wait for its next turn."""
         self.is_needed: Final = asyncio.Event()
@@ -58,7 +62,9 @@ class Probing:
     def follow(self, uses: Uses) -> None:
         """Continue with the servers of a new configuration."""
         self._servers.uses = uses
-        self.suspects.follow(uses.by_target, uses.exists, time.monotonic())
+        for target in self.suspects.follow(uses.by_target, uses.exists, time.monotonic()):
+            assert self._prober is not None
+            self._prober.cancel(target)
         if uses.by_target or self._reported:
             self.news.set()
 
@@ -77,7 +83,6 @@ class Probing:
     def on_refusal(self, server: DestKey) -> None:
         """Probe *server* if the budget allows, because it has refused a client."""
         now, uses = time.monotonic(), self._servers.uses
-        self._health.reconnect([server.address])
         for target in uses.refusing(server):
             if self.suspects.on_refusal(target, now):
                 self._health.tally.after_refusals += 1
@@ -147,8 +152,8 @@ class Probing:
         else:
             result = self._health.shortages.classify(spec, result, now)
         self.suspects.on_result(target, result, now)
-        if (state := self.suspects.states.get(target)) is not None and state.failure:
-            self._note_unprobed(target, state.failure)
+        if failure := self.suspects.states[target].failure:
+            self._note_unprobed(target, failure)
         if target in self.suspects.failing:
             self.is_needed.set()
         self._start_probes()
@@ -156,8 +161,8 @@ class Probing:
 
     def _note_unprobed(self, target: Target, reason: str) -> None:
         """Record why *target* has never answered, or with an empty *reason* that it has."""
-        state = self.suspects.states.get(target)
-        if state is None or state.round_trip is not None or state.failures < UNPROBED_AFTER:
+        state = self.suspects.states[target]
+        if state.round_trip is not None or state.failures < UNPROBED_AFTER:
             return
         if reason and target in self.suspects.failing:
             return  # it has answered a check
@@ -187,19 +192,19 @@ class Probing:
         Without *all_of_them*, the servers are the same, but orders and connections may have changed
         who can take their clients.
         """
-        changed, measured = False, 0
+        changed, measured = False, self._measure(now)
         for name in sorted(self._by_name.keys() | self._reported.keys()):
             if (virtual := self._virtual_servers.get(name)) is None:
                 self._reported.pop(name, None)
                 continue
-            servers, full = self._by_name.get(name, {}), frozenset[DestKey]()
-            if servers and virtual.limits_connections:
-                measured += 1
-                full = virtual.full_servers(
-                    self._director.client if measured <= MAX_MEASURED else None
-                )
-            elif not (all_of_them or virtual.spec.redispatch):
+            if not (all_of_them or virtual.spec.redispatch or name in measured):
                 continue
+            servers, full = self._by_name.get(name, {}), frozenset[DestKey]()
+            if name in measured:
+                full = virtual.full_servers(self._director.client)
+            elif name in self._measured_at:
+                known_yet = self._measured_at[name] > -inf
+                full = virtual.redispatch.full if known_yet else virtual.full_servers(None)
             known = virtual.redispatch
             if (servers, full) != (known.unresponsive, known.full):
                 self._virtual_servers.set_unresponsive(name, servers, full)
@@ -209,6 +214,17 @@ class Probing:
                 for target in (target for key in servers for target in self._targets(virtual, key)):
                     self.suspects.on_no_server_left(target, now)
         return changed
+
+    def _measure(self, now: float) -> list[str]:
+        """Return the virtual servers whose connections are read in this round; they take turns."""
+        self._measured_at = {
+            name: self._measured_at.get(name, -inf)
+            for name in self._by_name
+            if (virtual := self._virtual_servers.get(name)) and virtual.limits_connections
+        }
+        chosen = nsmallest(MAX_MEASURED, self._measured_at, key=self._measured_at.__getitem__)
+        self._measured_at.update(dict.fromkeys(chosen, now))
+        return chosen
 
     def _report(self, virtual: VirtualServerState, now: float) -> None:
         name, unresponsive = virtual.spec.name, virtual.redispatch.unresponsive

@@ -1,14 +1,15 @@
 """Finds in a configuration what the table of handshakes must watch, and which servers to probe."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple, TypeAlias, final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol
-from lvskeeper.core.redispatch.budget import scheduled_connections
+from lvskeeper.core.redispatch.budget import Scope, scopes_of
 from lvskeeper.core.redispatch.paths import Handshake, Method, Path, Tunnel, tunnels_of
 from lvskeeper.core.redispatch.rules import Watched
 from lvskeeper.core.redispatch.suspects import Target
@@ -38,6 +39,22 @@ Route: TypeAlias = tuple[Address, DestKey]
 
 
 @final
+class _Host(Struct):
+    """The uses at one address, with ``redispatch`` and without."""
+
+    scopes: Mapping[int, Scope]
+    by_target: dict[Target, list[Use]] = {}
+    by_server: dict[tuple[str, DestKey], dict[Target, None]] = {}
+    by_port: dict[int, dict[Target, None]] = {}
+    """By the port whose refusals concern them; 0 stands for any."""
+
+    def add(self, use: Use, port: int) -> None:
+        self.by_target.setdefault(use.target, []).append(use)
+        self.by_server.setdefault((use.virtual, use.key), {})[use.target] = None
+        self.by_port.setdefault(port, {})[use.target] = None
+
+
+@final
 class Uses:
     """The real servers that can become suspects, by everything that names them in a report.
 
@@ -52,16 +69,14 @@ class Uses:
         self.by_target: dict[Target, list[Use]] = {}
         """Only those with ``redispatch``."""
         self._by_name: dict[str, list[Use]] = {}
-        self._by_address: dict[Address, list[Target]] = {}
-        self._plain: dict[Address, list[Use]] = {}
-        self._scheduled: dict[DestKey, int] = {}
+        self._by_address: dict[Address, list[Use]] = {}
+        self._hosts: dict[Address, _Host] = {}
+        self._plain_targets: dict[str, list[Target]] = {}
         self._paths: set[Path] = set()
         self._tunnels: set[Tunnel] = set()
         virtuals = [item for item in spec.virtual_servers if redispatch and item.redispatch]
         for virtual in virtuals:
             self._add(virtual)
-        for target in self.by_target:
-            self._by_address.setdefault(target.server.address, []).append(target)
         self.watched = Watched(
             reporting=frozenset(_reporting(spec)),
             paths=frozenset(self._paths),
@@ -76,55 +91,44 @@ class Uses:
         """Return the uses that *handshake* may belong to; usually there is one."""
         return self._by_route.get((handshake.vip, handshake.server), [])
 
-    def of_target(self, target: Target) -> list[Use]:
+    def of_target(self, target: Target) -> Sequence[Use]:
         """Return the uses of *target*, with ``redispatch`` and without."""
-        plain = (use for use in self._plain_at(target.server.address) if use.target == target)
-        return [*self.by_target.get(target, ()), *plain]
+        return self._host(target.server.address).by_target.get(target, ())
 
     def targets_of(self, virtual: str, key: DestKey) -> Iterable[Target]:
         """Return the targets that stand for the real server *key* of *virtual*."""
-        own = (
-            use
-            for target in self._by_address.get(key.address, ())
-            for use in self.by_target[target]
-        )
-        uses = own if virtual in self._by_name else self._plain_at(key.address)
-        return dict.fromkeys(use.target for use in uses if (use.virtual, use.key) == (virtual, key))
+        return self._host(key.address).by_server.get((virtual, key), ())
 
     def exists(self, target: Target) -> bool:
         """Return whether *target* has a use."""
         return target in self.by_target or bool(self.of_target(target))
 
-    def in_virtual(self, virtual: VirtualServerSpec) -> Iterable[Use]:
-        """Return the uses of the real servers of *virtual*."""
-        if virtual.name in self._by_name:
-            return self._by_name[virtual.name]
-        return filter(None, (_plain_use(virtual, server) for server in virtual.real_servers))
+    def in_virtual(self, name: str) -> Iterable[Target]:
+        """Return the targets of the real servers of the virtual server *name*."""
+        if name in self._by_name:
+            return (use.target for use in self._by_name[name])
+        if name not in self._plain_targets:
+            virtual = self._virtuals[name]
+            uses = (_plain_use(virtual, server) for server in virtual.real_servers)
+            self._plain_targets[name] = [use.target for use in uses if use]
+        return self._plain_targets[name]
 
     def refusing(self, server: DestKey) -> Iterable[Target]:
         """Return the targets to probe if the address and port *server* has refused a client."""
-        own = (
-            target for target in self._by_address.get(server.address, ()) if target.server == server
-        )
-        plain = self._plain_at(server.address)
-        return dict.fromkeys(
-            (*own, *(use.target for use in plain if use.key.port in {0, server.port}))
-        )
+        by_port = self._host(server.address).by_port
+        return by_port.get(server.port, {}) | by_port.get(0, {})
 
     def moves_clients(self, use: Use) -> bool:
         """Return whether *use* has ``redispatch``."""
         return use.virtual in self._by_name
 
-    def scheduled_connections(self, port: DestKey) -> int:
-        """Return the part of the budget that all checks of *port* need."""
-        if port not in self._scheduled:
-            self._scheduled[port] = scheduled_connections(
-                check
-                for _, server in self._servers.get(port.address, ())
-                for check in server.checks
-                if connects_to(check, port.address) and check.port == port.port
-            )
-        return self._scheduled[port]
+    def scope(self, port: DestKey) -> Scope:
+        """Return the scope of the budget that *port* draws on."""
+        return self._host(port.address).scopes.get(port.port) or Scope(port.port, 0)
+
+    @cached_property
+    def _virtuals(self) -> dict[str, VirtualServerSpec]:
+        return {virtual.name: virtual for virtual in self._spec.virtual_servers}
 
     @cached_property
     def _servers(self) -> dict[Address, list[tuple[VirtualServerSpec, RealServerSpec]]]:
@@ -134,14 +138,19 @@ class Uses:
                 found.setdefault(server.address, []).append((virtual, server))
         return found
 
-    def _plain_at(self, address: Address) -> list[Use]:
-        if address not in self._plain:
-            self._plain[address] = [
-                use
-                for virtual, server in self._servers.get(address, ())
-                if virtual.name not in self._by_name and (use := _plain_use(virtual, server))
-            ]
-        return self._plain[address]
+    def _host(self, address: Address) -> _Host:
+        if (host := self._hosts.get(address)) is not None:
+            return host
+        servers = self._servers.get(address, ())
+        checks = (check for _, server in servers for check in server.checks)
+        host = _Host(scopes_of(check for check in checks if connects_to(check, address)))
+        for use in self._by_address.get(address, ()):
+            host.add(use, use.target.server.port)
+        for virtual, server in servers:
+            if virtual.name not in self._by_name and (plain := _plain_use(virtual, server)):
+                host.add(plain, server.port)
+        self._hosts[address] = host
+        return host
 
     def _add(self, virtual: VirtualServerSpec) -> None:
         tracked = needs_conntrack(virtual)
@@ -168,6 +177,7 @@ class Uses:
                     self._by_route.setdefault((vip, end), []).append(use)
                     self.by_target.setdefault(target, []).append(use)
                     self._by_name.setdefault(virtual.name, []).append(use)
+                    self._by_address.setdefault(server.address, []).append(use)
 
 
 def _method(server: RealServerSpec, *, tracked: bool) -> Method:
@@ -201,7 +211,8 @@ def _like(check: CheckSpec, end: DestKey) -> Target:
 def _plain_use(virtual: VirtualServerSpec, server: RealServerSpec) -> Use | None:
     """Return the use of *server* without ``redispatch``, if its refusals can be acted on."""
     checks = [check for check in server.checks if connects_to(check, server.address)]
-    if not (checks and server.forward in TRANSLATING and len(virtual.servers) > 1):
+    has_others = len(virtual.real_servers) > 1 or virtual.sorry_server is not None
+    if not (checks and server.forward in TRANSLATING and has_others):
         return None
     if not _has_tcp(virtual):
         return None

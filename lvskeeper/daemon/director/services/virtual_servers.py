@@ -143,7 +143,7 @@ class VirtualServerState(Struct, frozen=True):
             for server in self.spec.real_servers
             if server.upper or overflows
         }
-        if client is None or len(self.spec.keys) > MAX_MEASURED:
+        if client is None:
             return frozenset(limited)
         return frozenset(
             key
