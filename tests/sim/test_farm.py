@@ -44,7 +44,7 @@ def test_a_rolling_restart_fails_no_client_with_redispatch(scheduler):
     assert play(story, REDISPATCH).failed == 0
 
 
-@pytest.mark.parametrize("delay_loop", [5, 8, 60])
+@pytest.mark.parametrize("delay_loop", [5, 10, 60])
 def test_a_server_that_dies_costs_few_clients(delay_loop):
     story = replace(DEATH, delay_loop=delay_loop)
     plain, own, moved = (play(story, mode).failed for mode in (PLAIN, SUSPECTS, REDISPATCH))

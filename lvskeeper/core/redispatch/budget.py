@@ -5,9 +5,8 @@ checks. The scheduled checks always run, and have their part of the budget set a
 and all early checks must fit in the rest.
 """
 
-from collections import Counter
-from collections.abc import Iterable, Mapping
-from math import ceil, inf
+from collections.abc import Callable, Collection, Iterable, Mapping
+from math import ceil, floor, inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.health.spec import KEPT_SYN_INTERVAL, CheckSpec
@@ -19,10 +18,10 @@ STRICT_LIMIT: Final = 5
 RESERVE: Final = 30
 """Connections in the window beside the checks, if the checks show that there is no such limit."""
 
-NEEDLESS_INTERVAL: Final = 2.5
-"""Seconds. Clients start one needless probe in this time, so half of the reserve stays."""
-NEEDLESS_BURST: Final = 3
-"""Needless probes that may follow each other sooner."""
+FALSE_ALARM_INTERVAL: Final = 2.5
+"""Seconds. Clients raise one false alarm in this time, so half of the reserve stays."""
+MAX_FALSE_ALARMS: Final = 3
+"""False alarms that may follow each other sooner."""
 
 MAX_PAUSE: Final = 15.0
 """Seconds between two attempts to get a server back."""
@@ -36,8 +35,10 @@ class Scope(NamedTuple):
 
     port: int
     """0 stands for all ports with rare checks."""
-    scheduled: int
-    """The most connections that their checks open in the window while they pass."""
+    is_strict: bool = True
+    """Whether its checks would pass the strict limit, so that the server may have it."""
+    size: int = STRICT_LIMIT
+    """Connections in the window beside the checks."""
 
 
 def scopes_of(checks: Iterable[CheckSpec]) -> Mapping[int, Scope]:
@@ -46,41 +47,42 @@ def scopes_of(checks: Iterable[CheckSpec]) -> Mapping[int, Scope]:
     ufw counts the connections to all limited ports together. So the ports share their budget, as
     far as their checks would pass that.
     """
-    counts = Counter[int]()
+    by_port: dict[int, list[CheckSpec]] = {}
     for check in {check.request for check in checks}:
-        counts[check.port] += _connections(check)
-    rare = {port: count for port, count in counts.items() if count <= STRICT_LIMIT}
-    shared = Scope(0, sum(rare.values()))
-    return {
-        port: shared if port in rare and shared.scheduled <= STRICT_LIMIT else Scope(port, count)
-        for port, count in counts.items()
-    }
+        by_port.setdefault(check.port, []).append(check)
+    scopes = {port: _scope(port, own) for port, own in by_port.items()}
+    strict = [port for port, scope in scopes.items() if scope.is_strict]
+    shared = _scope(0, [check for port in strict for check in by_port[port]])
+    return scopes | dict.fromkeys(strict, shared) if shared.is_strict else scopes
 
 
-def _connections(check: CheckSpec) -> int:
+def _scope(port: int, checks: Collection[CheckSpec]) -> Scope:
+    if sum(_connections(check, floor) for check in checks) > STRICT_LIMIT:
+        return Scope(port, is_strict=False, size=RESERVE)
+    # Rounding up leaves room for a retry, or for the second probe after a start.
+    scheduled = sum(_connections(check, ceil) for check in checks)
+    return Scope(port, size=max(0, STRICT_LIMIT - scheduled))
+
+
+def _connections(check: CheckSpec, rounded: Callable[[float], int]) -> int:
+    """Return the connections that *check* opens in the window."""
     if not check.reconnect_interval:
-        return (int(WINDOW // check.delay_loop) + 1) * max(1, len(check.urls))
-    # A new connection may follow the last SYN at any time.
+        return (rounded(WINDOW / check.delay_loop) + 1) * max(1, len(check.urls))
     pause = max(check.delay_loop, min(check.reconnect_interval, KEPT_SYN_INTERVAL))
-    return int(WINDOW // pause) + 1 + (pause > check.delay_loop)
+    return rounded(WINDOW / pause) + 1
 
 
 @final
 class Budget:
     """The connections that one :class:`Scope` has got beside its scheduled checks."""
 
-    __slots__ = ("_needless_until", "_spent", "scheduled")
+    __slots__ = ("_quiet_until", "_spent", "scope")
 
-    def __init__(self) -> None:
-        self.scheduled = 0
-        """As in its scope; the owner keeps it up to date."""
+    def __init__(self, scope: Scope) -> None:
+        self.scope = scope
+        """A reload may replace it."""
         self._spent: list[float] = []
-        self._needless_until = -inf
-
-    @property
-    def is_strict(self) -> bool:
-        """Whether the server may have the strict limit."""
-        return self.scheduled <= STRICT_LIMIT
+        self._quiet_until = -inf
 
     def spend(self, count: int, now: float) -> bool:
         """Note *count* connections if they fit, and return whether they do."""
@@ -91,22 +93,22 @@ class Budget:
 
     def _left(self, now: float) -> int:
         self._spent = [at for at in self._spent if now - at <= WINDOW]
-        return (STRICT_LIMIT - self.scheduled if self.is_strict else RESERVE) - len(self._spent)
+        return self.scope.size - len(self._spent)
 
-    def on_needless_probe(self, now: float) -> None:
-        """Note that the server has answered a probe that a client started."""
-        self._needless_until = max(self._needless_until, now) + NEEDLESS_INTERVAL
+    def on_false_alarm(self, now: float) -> None:
+        """Note that clients have failed at a server that was well, or silent only for a while."""
+        self._quiet_until = max(self._quiet_until, now) + FALSE_ALARM_INTERVAL
 
     def left_for_clients(self, now: float) -> int:
         """Return how many probes clients may start now, of a server that answers them."""
-        used = ceil(max(0.0, self._needless_until - now) / NEEDLESS_INTERVAL)
-        return min(NEEDLESS_BURST - used, self._left(now))
+        used = ceil(max(0.0, self._quiet_until - now) / FALSE_ALARM_INTERVAL)
+        return min(MAX_FALSE_ALARMS - used, self._left(now))
 
-    def was_wasted(self, now: float) -> bool:
-        """Return whether clients have started a needless probe in the window."""
-        return now - self._needless_until < WINDOW
+    def had_false_alarm(self, now: float) -> bool:
+        """Return whether there was a false alarm in the window."""
+        return now - self._quiet_until < WINDOW
 
     def pause(self, lasted: float) -> float:
         """Return the seconds until the next attempt at a server that has failed for *lasted*."""
-        pause = max(_STRICT_PAUSE, lasted) if self.is_strict else max(_PAUSE, lasted / 4)
+        pause = max(_STRICT_PAUSE, lasted) if self.scope.is_strict else max(_PAUSE, lasted / 4)
         return min(pause, MAX_PAUSE)

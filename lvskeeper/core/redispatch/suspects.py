@@ -17,34 +17,29 @@ import heapq
 from collections.abc import Callable, Collection, Iterable, Iterator
 from errno import ECONNREFUSED
 from itertools import count
-from math import ceil, inf
-from typing import Final, NamedTuple, Protocol, final
+from math import inf
+from typing import Final, Protocol, final
 
 from msgspec import Struct
 
 from lvskeeper.core.health.checker import Checker
-from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, Phase, ProbeResult, Source
+from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.budget import WINDOW, Budget, Scope
+from lvskeeper.core.redispatch.probe_state import MIN_ANSWER_TIMEOUT, Probe, ProbeState, Target
+from lvskeeper.core.redispatch.rules import PENDING_TIMEOUT
 from lvskeeper.core.redispatch.weights import Suspicion
 
-MIN_ANSWER_TIMEOUT: Final = 0.1
-"""Seconds that a SYN waits for its answer, or two round trips if that is longer."""
-MAX_ANSWER_TIMEOUT: Final = 2.0
 ACK_TIMEOUT: Final = 0.25
 """Seconds. The least wait with DR and TUN, where it includes the round trip of the client."""
-LAST_PROBE_DELAY: Final = 0.45
+LAST_PROBE_DELAY: Final = 0.35
 """Seconds. The least wait before the last probe of a budget; it still ends before the next SYN."""
-BACKOFF: Final = 4
-"""Factor by which each unanswered probe lengthens the timeout, in case the path has slowed."""
+NO_PROBE_DELAY: Final = 0.6
+"""Seconds. The least wait after which clients stand in for a probe."""
+NO_PROBE_SILENCE: Final = 2.5
+"""Seconds. The same if the server is silent, and has failed no probe: it may be merely full."""
 FIRST_PROBE_INTERVALS: Final = (1.0, 5.0, 20.0, 60.0)
 """Seconds between the probes of a server that has never answered; the last one repeats."""
-SYNS: Final = 3
-"""SYNs of a probe that can make a suspect, unless an earlier one is answered."""
-MIN_SYN_INTERVAL: Final = 0.07
-"""Seconds between them, or more than a round trip if that is longer."""
-KERNEL_SYN_INTERVAL: Final = 1.0
-"""Seconds after which the kernel repeats a SYN."""
 MIN_LASTING_DELAY: Final = 1.0
 """Seconds that a refusal must last before persistent clients lose their server."""
 NEIGHBOUR_INTERVAL: Final = 0.1
@@ -52,17 +47,9 @@ NEIGHBOUR_INTERVAL: Final = 0.1
 MAX_PROBES: Final = 64
 """Probes at a time. Those in advance get half of them."""
 
-_STEP: Final = MIN_ANSWER_TIMEOUT / 2
+_REFUSES: Final = "it refuses clients"
 _TICK: Final = 0.02
 """Seconds by which two times of the kernel may be wrong."""
-
-
-class Target(NamedTuple):
-    """What a probe asks: a port of a server, reached as its checks reach it."""
-
-    server: DestKey
-    source: Source
-    way: ForwardingPath | None
 
 
 class Servers(Protocol):
@@ -79,47 +66,6 @@ class Servers(Protocol):
 
     def neighbours(self, targets: Collection[Target]) -> Iterable[Target]:
         """Return the other targets in the virtual servers of *targets*."""
-
-
-class Probe(NamedTuple):
-    """A probe to start."""
-
-    target: Target
-    timeout: float
-    """Seconds to wait for an answer after its last SYN."""
-    syns: int = 1
-    interval: float = 0.0
-    """Seconds between its SYNs."""
-
-
-@final
-class ProbeState(Struct, gc=False):
-    """What the probes have shown of one target."""
-
-    round_trip: float | None = None
-    """Seconds; ``None`` until it has answered."""
-    failure: str = ""
-    """Why the last probe failed; empty if it did not."""
-    failures: int = 0
-    """Probes that have failed in a row."""
-    timeouts: int = 0
-    """Probes in a row that have got neither an answer nor a refusal."""
-    began: float = -inf
-    """When the last probe with a result, or the last trial, began."""
-    refused: float = -inf
-    """When it last refused a probe."""
-    served: float = -inf
-    """When it was last seen to answer a client, or a check while it was failing."""
-    next_probe: float = -inf
-    """When the next probe in advance is due; infinite if none is needed."""
-
-    @property
-    def answer_timeout(self) -> float:
-        """Seconds that a SYN may wait, in steps so that probes share their timers."""
-        if self.round_trip is None:
-            return MAX_ANSWER_TIMEOUT
-        timeout = ceil(2 * self.round_trip / _STEP) * _STEP
-        return min(max(timeout, MIN_ANSWER_TIMEOUT), MAX_ANSWER_TIMEOUT)
 
 
 @final
@@ -205,11 +151,11 @@ class Suspects:
     def on_refusal(self, target: Target, now: float) -> bool:
         """Note that *target* has refused a client; return whether that asks for a probe."""
         state = self.states.setdefault(target, ProbeState())
-        # Without a probe, only a server that has lately refused one is believed to refuse all.
-        is_sure = now - state.refused < 2 * WINDOW
-        return self._on_client(
-            target, Suspicion(now, "it refuses clients", refuses=True), is_sure=is_sure
-        )
+        state.refused = now
+        if target in self.unresponsive:  # persistent clients still reach it
+            self._suspect(target, self.failing[target], now)
+        is_sure = state.has_failed_lately(now)
+        return self._on_client(target, Suspicion(now, _REFUSES, refuses=True), is_sure=is_sure)
 
     def _on_client(self, target: Target, suspicion: Suspicion, *, is_sure: bool) -> bool:
         """Note that a client has failed; *is_sure* says whether that can stand in for a probe."""
@@ -227,7 +173,7 @@ class Suspects:
         if budget.left_for_clients(now) > 0:
             self._first[target] = None
             return True
-        if is_sure and not budget.was_wasted(now):
+        if is_sure and not budget.had_false_alarm(now):
             self._suspect(target, self._begin_failure(target, suspicion), now)
         return False
 
@@ -245,19 +191,34 @@ class Suspects:
         """Note that *target* has answered a client at the time *at*."""
         self.states[target].served = at
         if (failure := self.failing.get(target)) and at > failure.tried + _TICK:
-            self._end_failure(target)
+            self._recover(target, at)
 
-    def on_waiting(self, target: Target, sent: float, now: float, *, direct: bool) -> None:
+    def on_waiting(
+        self, target: Target, client: bytes, sent: float, now: float, *, direct: bool
+    ) -> None:
         """Note that a SYN which left at *sent* has no answer; *direct* means DR or TUN."""
-        if self.is_unexplained(target, sent) and self._is_overdue(target, sent, now, direct=direct):
-            self._on_client(target, Suspicion(now, "it answers no client"), is_sure=True)
+        if not self.is_unexplained(target, sent):
+            return
+        if not self._is_overdue(target, sent, now, direct=direct):
+            return
+        state = self.states[target]
+        first, since = state.waiting
+        if now - since > PENDING_TIMEOUT or not self.is_unexplained(target, since):
+            first, since = state.waiting = client, sent
+        refuses = state.refused > since - _TICK
+        # One client is not enough: the server may limit it, and have no others in that moment.
+        is_sure = client != first and (refuses or now - since >= NO_PROBE_SILENCE)
+        suspicion = Suspicion(now, _REFUSES if refuses else "it answers no client", refuses)
+        self._on_client(target, suspicion, is_sure=is_sure or state.has_failed_lately(now))
 
     def _is_overdue(self, target: Target, sent: float, now: float, *, direct: bool) -> bool:
-        if now - sent < max(self.states[target].answer_timeout, ACK_TIMEOUT if direct else 0.0):
+        waited = now - sent
+        if waited < max(self.states[target].answer_timeout, ACK_TIMEOUT if direct else 0.0):
             return False
-        if now - sent >= LAST_PROBE_DELAY or target in self.failing:
+        if waited >= NO_PROBE_DELAY or target in self.failing:
             return True
-        return self._budget(target).left_for_clients(now) > 1
+        left = self._budget(target).left_for_clients(now)
+        return left > 1 or (left == 1 and waited >= LAST_PROBE_DELAY)
 
     def is_decided(self, target: Target, sent: float, now: float) -> bool:
         """Return whether no probe will follow from a SYN that left at *sent*."""
@@ -273,7 +234,7 @@ class Suspects:
         With a strict budget, the server could not return as quickly.
         """
         failure = self.failing.get(target)
-        if failure and not failure.checked_early and not self._budget(target).is_strict:
+        if failure and not failure.checked_early and not self._budget(target).scope.is_strict:
             failure.checked_early = True
             self._check(target, [checker for checker in failure.checkers if checker.up], now)
 
@@ -285,7 +246,7 @@ class Suspects:
         for target, failure in list(self.failing.items()):
             if _has_passed(failure):
                 self.states[target].served = now  # so that a running probe does not count
-                self._end_failure(target)
+                self._recover(target, now)
             elif failure.next_try <= now and target not in self._running:
                 self._try_again(target, failure, now)
 
@@ -316,7 +277,7 @@ class Suspects:
                 continue
             if self._budget(target).spend(1, now):
                 self._running[target] = now
-                probes.append(_probe(target, state, decides=target not in self.unresponsive))
+                probes.append(state.probe(target, decides=target not in self.unresponsive))
             elif target in self.unresponsive:
                 state.began = now
                 self._withdraw(target)  # its trial
@@ -326,14 +287,16 @@ class Suspects:
 
     def _learns_from_check(self, target: Target, state: ProbeState, now: float) -> bool:
         """Let a check stand in for the probe in advance, to save a strict budget for failures."""
-        if not (self._budget(target).is_strict and (checkers := self._checkers_of_port(target))):
+        if not (
+            self._budget(target).scope.is_strict and (checkers := self._checkers_of_port(target))
+        ):
             return False
         results = (checker.last for checker in checkers)
         passed = [last.round_trip or last.elapsed for last in results if last and last.ok]
         state.round_trip, state.next_probe = min(passed, default=state.round_trip), inf
         if state.round_trip is None:
             self._repeat_in_advance(target, state, now)
-        elif state.round_trip > _STEP:  # the first check has waited for ARP, too
+        elif state.is_far:  # the first check has waited for ARP, too
             self._probe_in_advance(target, now + WINDOW)
         return True
 
@@ -365,20 +328,20 @@ class Suspects:
             self._on_failure(target, state, result, now)
         else:
             # It is full, or limits the director. Either way, more probes would do harm.
-            self._budget(target).on_needless_probe(now)
+            self._budget(target).on_false_alarm(now)
             self._repeat_in_advance(target, state, now)
 
     def _on_answer(self, target: Target, state: ProbeState, round_trip: float, now: float) -> None:
         before, is_advance = state.round_trip, state.next_probe <= state.began
         if target in self.failing:
-            self._end_failure(target)
+            self._recover(target, now)
             self._check(target, self._refused_checkers(target), now)
         elif not (is_advance and target in self._in_advance):
-            self._budget(target).on_needless_probe(now)
+            self._budget(target).on_false_alarm(now)
         state.next_probe = inf
         if before is None or is_advance:
             state.round_trip = round_trip
-            if before is None and round_trip > _STEP and target in self._in_advance:
+            if before is None and state.is_far and target in self._in_advance:
                 self._probe_in_advance(target, now)  # the first has waited for ARP, too
         else:
             # A timeout that is too short makes a suspect, so it rises at once, and falls slowly.
@@ -398,8 +361,7 @@ class Suspects:
                 self._repeat_in_advance(target, state, now)
                 return
             failure = self._begin_failure(target, Suspicion(now, state.failure))
-        if refuses:
-            state.refused = now
+        state.failed = now
         failure.suspicion = failure.suspicion._replace(reason=state.failure, refuses=refuses)
         if self._servers.is_up(target):
             self._suspect(target, failure, now)
@@ -440,6 +402,12 @@ class Suspects:
         if self.unresponsive.pop(target, None) is not None:
             self.changes += 1
 
+    def _recover(self, target: Target, now: float) -> None:
+        if not self.failing[target].suspicion.refuses:
+            # It may have been merely full. Then each suspicion takes capacity that is needed.
+            self._budget(target).on_false_alarm(now)
+        self._end_failure(target)
+
     def _end_failure(self, target: Target) -> None:
         del self.failing[target]
         self._again.pop(target, None)
@@ -471,8 +439,8 @@ class Suspects:
     def _budget(self, target: Target) -> Budget:
         scope = self._servers.scope(target.server)
         key = DestKey(target.server.address, scope.port)
-        budget = self._budgets[key] = self._budgets.get(key) or Budget()
-        budget.scheduled = scope.scheduled
+        budget = self._budgets[key] = self._budgets.get(key) or Budget(scope)
+        budget.scope = scope
         return budget
 
     def _repeat_in_advance(self, target: Target, state: ProbeState, now: float) -> None:
@@ -492,15 +460,3 @@ def _has_passed(failure: Failure) -> bool:
         if last and last.ok and checker.last_at - last.elapsed >= failure.suspicion.since:
             return True
     return False
-
-
-def _probe(target: Target, state: ProbeState, *, decides: bool) -> Probe:
-    """Return the next probe of *target*; if it *decides*, it must outlast the loss of a SYN."""
-    backoff = BACKOFF ** min(state.timeouts, BACKOFF)
-    timeout = min(state.answer_timeout * backoff, MAX_ANSWER_TIMEOUT)
-    if not decides:
-        return Probe(target, timeout)
-    interval = max(MIN_SYN_INTERVAL, 0.55 * state.answer_timeout)
-    if timeout + (SYNS - 1) * interval < KERNEL_SYN_INTERVAL:
-        return Probe(target, timeout, SYNS, interval)
-    return Probe(target, min(timeout + KERNEL_SYN_INTERVAL, MAX_ANSWER_TIMEOUT + MIN_SYN_INTERVAL))

@@ -11,35 +11,32 @@ def check(delay_loop, port=80, **more):
 
 
 def budget_for(*checks):
-    budget = Budget()
-    budget.scheduled = scopes_of(checks).get(80, Scope(80, 0)).scheduled
-    return budget
+    return Budget(scopes_of(checks).get(80, Scope(80)))
 
 
 @pytest.mark.parametrize(
-    ("checks", "scheduled", "more"),
+    ("checks", "more"),
     [
-        ([check(2)], 16, 30),
-        ([check(5)], 7, 30),
-        ([check(6)], 6, 30),
-        ([check(7)], 5, 0),
-        ([check(8)], 4, 1),
-        ([check(10)], 4, 1),
-        ([check(15)], 3, 2),
-        ([check(60)], 1, 4),
-        ([], 0, 5),
-        ([check(5, reconnect_interval=300)], 3, 2),
-        ([check(5, reconnect_interval=5)], 7, 30),
-        ([check(60), check(60, alpha=True)], 1, 4),
-        ([check(60), check(30)], 3, 2),
-        ([check(15, urls=(Url("/a"), Url("/b")))], 6, 30),
-        ([check(20), check(20, 22), check(2, 443)], 4, 1),
-        ([check(15), check(15, 443)], 3, 2),
+        ([check(2)], 30),
+        ([check(6)], 30),
+        ([check(7)], 0),
+        ([check(9)], 0),
+        ([check(10)], 1),
+        ([check(15)], 2),
+        ([check(30)], 3),
+        ([check(60)], 3),
+        ([], 5),
+        ([check(5, reconnect_interval=300)], 2),
+        ([check(5, reconnect_interval=5)], 30),
+        ([check(60), check(60, alpha=True)], 3),
+        ([check(60), check(30)], 1),
+        ([check(15, urls=(Url("/a"), Url("/b")))], 30),
+        ([check(60), check(60, 22), check(2, 443)], 1),
+        ([check(15), check(15, 443)], 2),
     ],
 )
-def test_the_figures_of_the_manual(checks, scheduled, more):
+def test_the_figures_of_the_manual(checks, more):
     budget = budget_for(*checks)
-    assert budget.scheduled == scheduled
     assert sum(budget.spend(1, step / 10) for step in range(300)) == more
     assert budget.spend(more, WINDOW + 3.0)
 
@@ -48,6 +45,6 @@ def test_clients_leave_half_of_the_reserve_for_a_failure():
     budget, started = budget_for(check(5)), 0
     for now in (step / 10 for step in range(300)):
         if budget.left_for_clients(now) and budget.spend(1, now):
-            budget.on_needless_probe(now)
+            budget.on_false_alarm(now)
             started += 1
     assert started == 14

@@ -8,7 +8,8 @@ from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec, Phase, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.budget import Scope, scopes_of
-from lvskeeper.core.redispatch.suspects import MAX_PROBES, Suspects, Target
+from lvskeeper.core.redispatch.probe_state import Target
+from lvskeeper.core.redispatch.suspects import MAX_PROBES, Suspects
 
 OK = ProbeResult(Phase.DONE, elapsed=0.001)
 REFUSED = ProbeResult(Phase.CONNECT, "connection refused", errno=errno.ECONNREFUSED)
@@ -20,6 +21,7 @@ def target(number):
 
 
 A, B = target(1), target(2)
+CLIENT = bytes(4)
 
 
 class Farm:
@@ -45,7 +47,7 @@ class Farm:
 
     def scope(self, port):
         specs = [one.spec for one in self.checkers(Target(port, ANYWHERE, None))]
-        return scopes_of(specs).get(port.port, Scope(port.port, 0))
+        return scopes_of(specs).get(port.port, Scope(port.port))
 
     def neighbours(self, targets):
         return [one for one in self.checks if one not in targets]
@@ -92,18 +94,18 @@ def test_servers_that_answer_are_probed_once():
 )
 def test_a_syn_that_is_overdue_starts_a_probe(round_trip, direct, delay, probe):
     farm = Farm(A, answer=ProbeResult(Phase.DONE, elapsed=round_trip))
-    farm.suspects.on_waiting(A, 10.0, 10.0 + delay - 0.01, direct=direct)
+    farm.suspects.on_waiting(A, CLIENT, 10.0, 10.0 + delay - 0.01, direct=direct)
     assert farm.due(11.0) == []
-    farm.suspects.on_waiting(A, 10.0, 10.0 + delay + 0.01, direct=direct)
+    farm.suspects.on_waiting(A, CLIENT, 10.0, 10.0 + delay + 0.01, direct=direct)
     assert [found[1:] for found in farm.due(11.0)] == [pytest.approx(probe)]
     assert not farm.suspects.unresponsive
 
 
 def test_the_last_probe_of_a_budget_needs_a_longer_wait():
     farm = Farm(A, delay_loop=10)
-    farm.suspects.on_waiting(A, 10.0, 10.4, direct=False)
-    assert farm.due(10.4) == []
-    farm.suspects.on_waiting(A, 10.0, 10.5, direct=False)
+    farm.suspects.on_waiting(A, CLIENT, 10.0, 10.3, direct=False)
+    assert farm.due(10.3) == []
+    farm.suspects.on_waiting(A, CLIENT, 10.0, 10.5, direct=False)
     assert farm.probe(OK, 10.5) == [A]
 
 
@@ -115,10 +117,10 @@ def test_an_answer_explains_the_earlier_syns(answered):
         assert farm.probe(OK, 10.2) == [A]
     else:
         farm.suspects.on_served(A, 10.2)
-    farm.suspects.on_waiting(A, 10.1, 11.0, direct=False)
+    farm.suspects.on_waiting(A, CLIENT, 10.1, 11.0, direct=False)
     assert farm.due(11.0) == []
     assert farm.suspects.is_decided(A, 10.1, 11.0)
-    farm.suspects.on_waiting(A, 10.3, 11.0, direct=False)
+    farm.suspects.on_waiting(A, CLIENT, 10.3, 11.0, direct=False)
     assert not farm.suspects.is_decided(A, 10.3, 11.0)
 
 
@@ -186,7 +188,7 @@ def test_without_budget_the_clients_try_the_server():
     farm = Farm(A, delay_loop=10).fail(A, 10.0)
     assert (farm.due(11.4), [*farm.suspects.unresponsive]) == ([], [A])
     assert (farm.due(11.5), [*farm.suspects.unresponsive]) == ([], [])
-    farm.suspects.on_waiting(A, 10.9, 11.6, direct=False)
+    farm.suspects.on_waiting(A, CLIENT, 10.9, 11.6, direct=False)
     assert not farm.suspects.unresponsive, "that SYN is older than the trial"
     farm.suspects.on_refusal(A, 11.6)
     assert (farm.due(11.6), [*farm.suspects.unresponsive]) == ([], [A])
@@ -211,8 +213,23 @@ def test_without_a_probe_clients_decide_unless_they_were_wrong(first, sign):
     if sign == "refusal":
         farm.suspects.on_refusal(A, 20.0)
     else:
-        farm.suspects.on_waiting(A, 19.5, 20.0, direct=False)
+        farm.suspects.on_waiting(A, CLIENT, 19.3, 20.0, direct=False)
     assert (farm.due(20.0), A in farm.suspects.unresponsive) == ([], first is REFUSED)
+
+
+@pytest.mark.parametrize(
+    ("second", "refuses", "now", "believed"),
+    [
+        (CLIENT, True, 12.0, False), (b"else", True, 10.8, True),
+        (b"else", False, 12.4, False), (b"else", False, 12.5, True),
+    ],
+)  # fmt: skip
+def test_without_any_probe_it_takes_two_clients(second, refuses, now, believed):
+    farm = Farm(A, delay_loop=8)
+    assert not (refuses and farm.suspects.on_refusal(A, 10.0))
+    for client, sent in ((CLIENT, 10.0), (second, 10.1)):
+        farm.suspects.on_waiting(A, client, sent, now, direct=False)
+    assert (farm.due(now), A in farm.suspects.unresponsive) == ([], believed)
 
 
 @pytest.mark.parametrize(("result", "checks"), [(REFUSED, 1), (SILENT, 0)])

@@ -88,7 +88,8 @@ class Moves:
                 queried.add(place)
                 if (answered := self._clients.last_answer(path, server)) is not None:
                     suspects.on_served(target, answered)
-            suspects.on_waiting(target, sent, now, direct=not path.translates)
+            client = handshake.client.address
+            suspects.on_waiting(target, client, sent, now, direct=not path.translates)
 
     async def _release(self, waiting: Waiting, *, complete: bool, news: bool) -> None:
         """Move the *waiting* clients of suspects and failed servers; wake clients with cookies."""
@@ -104,7 +105,10 @@ class Moves:
         moving = {
             handshake: use
             for handshake, use in stranded.items()
-            if handshake.path.translates or waiting[handshake] <= overdue
+            if handshake.path.translates
+            or waiting[handshake] <= overdue
+            # A second reading of so many would end too late. The probe has taken its time, too.
+            or (not complete and self._probing.is_suspect(use))
         }
         if moving:
             await self._clients.move(self._services(moving))

@@ -7,7 +7,7 @@ from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool_server import PoolServer
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.budget import Scope
-from lvskeeper.core.redispatch.suspects import Target
+from lvskeeper.core.redispatch.probe_state import Target
 from lvskeeper.daemon.director.redispatch.uses import Use, Uses, connects_to
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.specs.director import DirectorSpec

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, final
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, Phase, ProbeResult
-from lvskeeper.core.redispatch.suspects import SYNS, Probe, Target
+from lvskeeper.core.redispatch.probe_state import SYNS, Probe, Target
 from lvskeeper.probes.runner import ProbeRunner
 
 

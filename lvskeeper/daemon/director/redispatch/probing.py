@@ -10,7 +10,8 @@ from typing import Final, final
 from lvskeeper.core.health.pool_effects import PoolEffect, ProbeFailed, ServerDown, ServerUp
 from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.redispatch.suspects import Suspects, Target
+from lvskeeper.core.redispatch.probe_state import Target
+from lvskeeper.core.redispatch.suspects import Suspects
 from lvskeeper.core.redispatch.weights import Suspicion, all_refuse, joined
 from lvskeeper.daemon.director.base.component import Director
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
@@ -121,12 +122,15 @@ class Probing:
         (self.is_needed.set if needed else self.is_needed.clear)()
         return news
 
+    def is_suspect(self, use: Use) -> bool:
+        """Return whether the server of *use* is a suspect at its port."""
+        suspects = self._reported.get(use.virtual, {})
+        return use.key in suspects.get(use.port, suspects.get(0, ()))
+
     def out_of_service(self, uses: list[Use]) -> Use | None:
         """Return one of *uses* if the clients that wait for their server should leave it."""
-        for use in uses:
-            suspects = self._reported.get(use.virtual, {})
-            if use.key in suspects.get(use.port, suspects.get(0, ())):
-                return use
+        if suspect := next(filter(self.is_suspect, uses), None):
+            return suspect
         return uses[0] if uses and all(map(self._servers.is_down, uses)) else None
 
     def _targets(self, virtual: VirtualServerState, key: DestKey) -> Iterable[Target]:

@@ -11,8 +11,8 @@ from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol
 from lvskeeper.core.redispatch.budget import Scope, scopes_of
 from lvskeeper.core.redispatch.paths import Handshake, Method, Path, Tunnel, tunnels_of
+from lvskeeper.core.redispatch.probe_state import Target
 from lvskeeper.core.redispatch.rules import Watched
-from lvskeeper.core.redispatch.suspects import Target
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
@@ -124,7 +124,7 @@ class Uses:
 
     def scope(self, port: DestKey) -> Scope:
         """Return the scope of the budget that *port* draws on."""
-        return self._host(port.address).scopes.get(port.port) or Scope(port.port, 0)
+        return self._host(port.address).scopes.get(port.port) or Scope(port.port)
 
     @cached_property
     def _virtuals(self) -> dict[str, VirtualServerSpec]:

@@ -8,8 +8,8 @@ from typing import Final, TypeAlias, final
 
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.paths import Handshake, Method, Path
+from lvskeeper.core.redispatch.probe_state import MIN_ANSWER_TIMEOUT
 from lvskeeper.core.redispatch.rules import ALIVE_TIMEOUT, PENDING_TIMEOUT, TABLE
-from lvskeeper.core.redispatch.suspects import MIN_ANSWER_TIMEOUT
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.network.forged_segments import close_in_ipvs, nudge
 from lvskeeper.kernel.nft.dumps import TableReader
