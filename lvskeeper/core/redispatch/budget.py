@@ -5,8 +5,8 @@ checks. The scheduled checks always run, and have their part of the budget set a
 and all early checks must fit in the rest.
 """
 
-from collections.abc import Callable, Collection, Iterable, Mapping
-from math import ceil, floor, inf
+from collections.abc import Iterable, Mapping
+from math import ceil, inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.health.spec import KEPT_SYN_INTERVAL, CheckSpec
@@ -44,45 +44,50 @@ class Scope(NamedTuple):
 def scopes_of(checks: Iterable[CheckSpec]) -> Mapping[int, Scope]:
     """Return the scope of each port, given all *checks* that connect to one server.
 
-    ufw counts the connections to all limited ports together. So the ports share their budget, as
-    far as their checks would pass that.
+    ufw counts the connections to all limited ports together. So the ports with rare checks share
+    their budget, if their checks would pass that. Ports without checks then have the entry 0.
     """
-    by_port: dict[int, list[CheckSpec]] = {}
+    counts: dict[int, int] = {}
+    frequent: set[int] = set()
     for check in {check.request for check in checks}:
-        by_port.setdefault(check.port, []).append(check)
-    scopes = {port: _scope(port, own) for port, own in by_port.items()}
-    strict = [port for port, scope in scopes.items() if scope.is_strict]
-    shared = _scope(0, [check for port in strict for check in by_port[port]])
-    return scopes | dict.fromkeys(strict, shared) if shared.is_strict else scopes
+        pause, connections = _pace(check)
+        counts[check.port] = counts.get(check.port, 0) + ceil(WINDOW / pause) * connections
+        if pause * STRICT_LIMIT <= WINDOW:
+            frequent.add(check.port)
+    rare = {
+        port: count
+        for port, count in counts.items()
+        if count <= STRICT_LIMIT and port not in frequent
+    }
+    scopes = {port: Scope(port, is_strict=False, size=RESERVE) for port in counts}
+    if rare and (total := sum(rare.values())) <= STRICT_LIMIT:
+        return scopes | dict.fromkeys((0, *rare), _strict(0, total))
+    return scopes | {port: _strict(port, count) for port, count in rare.items()}
 
 
-def _scope(port: int, checks: Collection[CheckSpec]) -> Scope:
-    if sum(_connections(check, floor) for check in checks) > STRICT_LIMIT:
-        return Scope(port, is_strict=False, size=RESERVE)
-    # Rounding up leaves room for a retry, or for the second probe after a start.
-    scheduled = sum(_connections(check, ceil) for check in checks)
-    return Scope(port, size=max(0, STRICT_LIMIT - scheduled))
+def _strict(port: int, scheduled: int) -> Scope:
+    # One more connection is a retry, or the second probe after a start.
+    return Scope(port, size=max(0, STRICT_LIMIT - scheduled - 1))
 
 
-def _connections(check: CheckSpec, rounded: Callable[[float], int]) -> int:
-    """Return the connections that *check* opens in the window."""
-    if not check.reconnect_interval:
-        return (rounded(WINDOW / check.delay_loop) + 1) * max(1, len(check.urls))
-    pause = max(check.delay_loop, min(check.reconnect_interval, KEPT_SYN_INTERVAL))
-    return rounded(WINDOW / pause) + 1
+def _pace(check: CheckSpec) -> tuple[float, int]:
+    """Return the seconds between the new connections of *check*, and their number each time."""
+    if check.reconnect_interval:
+        return max(check.delay_loop, min(check.reconnect_interval, KEPT_SYN_INTERVAL)), 1
+    return check.delay_loop, max(1, len(check.urls))
 
 
 @final
 class Budget:
     """The connections that one :class:`Scope` has got beside its scheduled checks."""
 
-    __slots__ = ("_quiet_until", "_spent", "scope")
+    __slots__ = ("_quiet_until", "_reconnected", "_spent", "scope")
 
     def __init__(self, scope: Scope) -> None:
         self.scope = scope
         """A reload may replace it."""
         self._spent: list[float] = []
-        self._quiet_until = -inf
+        self._quiet_until = self._reconnected = -inf
 
     def spend(self, count: int, now: float) -> bool:
         """Note *count* connections if they fit, and return whether they do."""
@@ -94,6 +99,12 @@ class Budget:
     def _left(self, now: float) -> int:
         self._spent = [at for at in self._spent if now - at <= WINDOW]
         return self.scope.size - len(self._spent)
+
+    def admits_reconnect(self, now: float) -> bool:
+        """Return whether a client may make kept connections give way to new ones, and note that."""
+        if admits := now - self._reconnected > WINDOW:
+            self._reconnected = now
+        return admits
 
     def on_false_alarm(self, now: float) -> None:
         """Note that clients have failed at a server that was well, or silent only for a while."""

@@ -29,6 +29,7 @@ from lvskeeper.core.redispatch.budget import WINDOW, Budget, Scope
 from lvskeeper.core.redispatch.probe_state import MIN_ANSWER_TIMEOUT, Probe, ProbeState, Target
 from lvskeeper.core.redispatch.rules import PENDING_TIMEOUT
 from lvskeeper.core.redispatch.weights import Suspicion
+from lvskeeper.units import Address
 
 ACK_TIMEOUT: Final = 0.25
 """Seconds. The least wait with DR and TUN, where it includes the round trip of the client."""
@@ -107,6 +108,7 @@ class Suspects:
         """Targets that have just failed, so that their neighbours are needed."""
         self._searched = -inf
         self._checks: dict[CheckSpec, None] = {}
+        self._reconnects: set[Address] = set()
 
     def follow(
         self, in_advance: Collection[Target], exists: Callable[[Target], bool], now: float
@@ -148,14 +150,21 @@ class Suspects:
         """Note that a check of a server of *target* has failed."""
         self._just_failed.add(target)
 
-    def on_refusal(self, target: Target, now: float) -> bool:
-        """Note that *target* has refused a client; return whether that asks for a probe."""
+    def on_refusal(self, target: Target, now: float, *, elsewhere: bool = False) -> bool:
+        """Note that *target* has refused a client; return whether that asks for a probe.
+
+        *elsewhere* means at another port, which may always have been closed.
+        """
         state = self.states.setdefault(target, ProbeState())
+        if self._budget(target).admits_reconnect(now):
+            self._reconnects.add(target.server.address)
+        suspicion = Suspicion(now, _REFUSES, refuses=True)
+        if elsewhere:
+            return target not in self.failing and self._on_client(target, suspicion, is_sure=False)
         state.refused = now
         if target in self.unresponsive:  # persistent clients still reach it
             self._suspect(target, self.failing[target], now)
-        is_sure = state.has_failed_lately(now)
-        return self._on_client(target, Suspicion(now, _REFUSES, refuses=True), is_sure=is_sure)
+        return self._on_client(target, suspicion, is_sure=state.has_failed_lately(now))
 
     def _on_client(self, target: Target, suspicion: Suspicion, *, is_sure: bool) -> bool:
         """Note that a client has failed; *is_sure* says whether that can stand in for a probe."""
@@ -268,6 +277,11 @@ class Suspects:
         checks, self._checks = self._checks, {}
         return list(checks)
 
+    def take_reconnects(self) -> set[Address]:
+        """Return the servers whose next checks must not use a kept connection."""
+        addresses, self._reconnects = self._reconnects, set()
+        return addresses
+
     def take_probes(self, now: float) -> list[Probe]:
         """Return the probes to start."""
         probes = []
@@ -287,9 +301,12 @@ class Suspects:
 
     def _learns_from_check(self, target: Target, state: ProbeState, now: float) -> bool:
         """Let a check stand in for the probe in advance, to save a strict budget for failures."""
-        if not (
-            self._budget(target).scope.is_strict and (checkers := self._checkers_of_port(target))
-        ):
+        scope = self._budget(target).scope
+        # Without any probe, it does not matter whether the port would admit one.
+        checkers = (
+            self._checkers_of_port(target) if scope.size else [*self._servers.checkers(target)]
+        )
+        if not (scope.is_strict and checkers):
             return False
         results = (checker.last for checker in checkers)
         passed = [last.round_trip or last.elapsed for last in results if last and last.ok]
@@ -368,6 +385,7 @@ class Suspects:
 
     def _begin_failure(self, target: Target, suspicion: Suspicion) -> Failure:
         self._just_failed.add(target)
+        self._reconnects.add(target.server.address)  # or a check would pass, and end the failure
         checkers = self._checkers_of_port(target)
         self.failing[target] = Failure(suspicion, checkers, suspicion.since, suspicion.since)
         return self.failing[target]
@@ -414,11 +432,12 @@ class Suspects:
         self._withdraw(target)
 
     def _check(self, target: Target, checkers: Iterable[Checker], now: float) -> None:
-        """Run *checkers* at once, as far as the budget of *target* allows."""
+        """Run *checkers* at once, as far as the budgets of their ports allow."""
         for spec in dict.fromkeys(
             checker.spec.request for checker in checkers if checker.may_start_early
         ):
-            if spec not in self._checks and self._budget(target).spend(len(spec.urls) or 1, now):
+            budget = self._budget(target._replace(server=DestKey(spec.address, spec.port)))
+            if spec not in self._checks and budget.spend(len(spec.urls) or 1, now):
                 self._checks[spec] = None
 
     def _checkers_of_port(self, target: Target) -> tuple[Checker, ...]:

@@ -11,7 +11,8 @@ def check(delay_loop, port=80, **more):
 
 
 def budget_for(*checks):
-    return Budget(scopes_of(checks).get(80, Scope(80)))
+    scopes = scopes_of(checks)
+    return Budget(scopes.get(80) or scopes.get(0) or Scope(80))
 
 
 @pytest.mark.parametrize(
@@ -29,10 +30,14 @@ def budget_for(*checks):
         ([check(5, reconnect_interval=300)], 2),
         ([check(5, reconnect_interval=5)], 30),
         ([check(60), check(60, alpha=True)], 3),
-        ([check(60), check(30)], 1),
-        ([check(15, urls=(Url("/a"), Url("/b")))], 30),
-        ([check(60), check(60, 22), check(2, 443)], 1),
-        ([check(15), check(15, 443)], 2),
+        ([check(60), check(30)], 2),
+        ([check(10, urls=(Url("/a"), Url("/b")))], 30),
+        ([check(60), check(60, 22), check(2, 443)], 2),
+        ([check(15), check(15, 443)], 0),
+        ([check(10), check(10, 443)], 1),
+        ([check(60), check(60, 22), check(60, 443)], 1),
+        ([check(10, 443)], 1),
+        ([check(2, 443)], 5),
     ],
 )
 def test_the_figures_of_the_manual(checks, more):

@@ -184,6 +184,21 @@ def test_the_timeout_follows_a_path_that_has_slowed():
     assert farm.suspects.states[A].answer_timeout == pytest.approx(0.6)
 
 
+def test_a_closed_port_elsewhere_fails_no_trial():
+    farm = Farm(A, delay_loop=10).fail(A, 10.0)
+    farm.due(11.5)
+    assert not farm.suspects.on_refusal(A, 13.0, elsewhere=True)
+    assert not farm.suspects.unresponsive
+
+
+def test_refusals_renew_kept_connections_once_in_30_seconds():
+    farm, renewed = Farm(A, delay_loop=8), []
+    for now in range(10, 50):
+        farm.suspects.on_refusal(A, now)
+        renewed += [now] * len(farm.suspects.take_reconnects())
+    assert renewed == [10, 41]
+
+
 def test_without_budget_the_clients_try_the_server():
     farm = Farm(A, delay_loop=10).fail(A, 10.0)
     assert (farm.due(11.4), [*farm.suspects.unresponsive]) == ([], [A])

@@ -1,8 +1,8 @@
 """Reacts to the handshakes of clients that fail, without waiting for the check interval.
 
 A refusal starts a probe of its server. With ``wlc`` that server has the fewest connections, and
-would get nearly all new ones until its next check. No client can take a healthy server out of
-service, because only a probe decides. With ``redispatch``, an unanswered SYN starts one too, and
+would get nearly all new ones until its next check. A client alone cannot make a suspect of a
+server that answers its probes. With ``redispatch``, an unanswered SYN starts one too, and
 its client is moved.
 """
 

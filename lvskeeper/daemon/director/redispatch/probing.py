@@ -48,7 +48,6 @@ class Probing:
         self._marks: Mapping[ForwardingPath, int] = {}
         self._changes = 0
         """The changes of the unresponsive servers that the virtual servers know of."""
-        self._unresponsive: frozenset[Target] = frozenset()
         self._by_name: dict[str, dict[DestKey, Suspicion]] = {}
         """The unresponsive servers of each virtual server that has one."""
         self._reported: dict[str, dict[int, frozenset[DestKey]]] = {}
@@ -84,8 +83,8 @@ class Probing:
     def on_refusal(self, server: DestKey) -> None:
         """Probe *server* if the budget allows, because it has refused a client."""
         now, uses = time.monotonic(), self._servers.uses
-        for target in uses.refusing(server):
-            if self.suspects.on_refusal(target, now):
+        for target, elsewhere in uses.refusing(server).items():
+            if self.suspects.on_refusal(target, now, elsewhere=elsewhere):
                 self._health.tally.after_refusals += 1
                 self._emit(ClientRefused(format_address(server.address)))
                 for use in uses.of_target(target):
@@ -137,6 +136,8 @@ class Probing:
         return self._servers.uses.targets_of(virtual.spec.name, key)
 
     def _start_probes(self) -> None:
+        if addresses := self.suspects.take_reconnects():
+            self._health.reconnect(addresses)
         for probe in self.suspects.take_probes(time.monotonic()):
             if self._prober is None:
                 self._prober = Prober(self._on_result)
@@ -179,16 +180,13 @@ class Probing:
             unprobed[use.key] = reason
 
     def _find_unresponsive(self) -> None:
-        uses, unresponsive = self._servers.uses, self.suspects.unresponsive
+        uses = self._servers.uses
         self._changes, self._by_name = self.suspects.changes, {}
-        for target, suspicion in unresponsive.items():
+        for target, suspicion in self.suspects.unresponsive.items():
             for use in uses.of_target(target):
                 if suspicion.refuses or uses.moves_clients(use):
                     servers = self._by_name.setdefault(use.virtual, {})
                     servers[use.key] = joined(servers.get(use.key), suspicion, use.port)
-        # A check on a kept connection would pass, and end the suspicion.
-        before, self._unresponsive = self._unresponsive, frozenset(unresponsive)
-        self._health.reconnect({target.server.address for target in self._unresponsive - before})
 
     def _mark_suspects(self, now: float, *, all_of_them: bool) -> bool:
         """Pass the unresponsive servers to their virtual servers; return whether suspects change.

@@ -113,10 +113,11 @@ class Uses:
             self._plain_targets[name] = [use.target for use in uses if use]
         return self._plain_targets[name]
 
-    def refusing(self, server: DestKey) -> Iterable[Target]:
-        """Return the targets to probe if the address and port *server* has refused a client."""
+    def refusing(self, server: DestKey) -> Mapping[Target, bool]:
+        """Return the targets to probe if *server* has refused a client, and if at another port."""
         by_port = self._host(server.address).by_port
-        return by_port.get(server.port, {}) | by_port.get(0, {})
+        any_port = {target: target.server != server for target in by_port.get(0, ())}
+        return any_port | dict.fromkeys(by_port.get(server.port, ()), False)
 
     def moves_clients(self, use: Use) -> bool:
         """Return whether *use* has ``redispatch``."""
@@ -124,7 +125,8 @@ class Uses:
 
     def scope(self, port: DestKey) -> Scope:
         """Return the scope of the budget that *port* draws on."""
-        return self._host(port.address).scopes.get(port.port) or Scope(port.port)
+        scopes = self._host(port.address).scopes
+        return scopes.get(port.port) or scopes.get(0) or Scope(port.port)
 
     @cached_property
     def _virtuals(self) -> dict[str, VirtualServerSpec]:
