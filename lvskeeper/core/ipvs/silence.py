@@ -33,6 +33,8 @@ VERDICT_TIMEOUT: Final = 30.0
 """Seconds without a packet after which a server is no longer called silent."""
 BARE: Final = 84
 """Bytes. Longest packet of a handshake: 60 with IPv4, 80 with IPv6."""
+BARE_IPV4_REPLY: Final = 64
+"""Bytes. A short answer with its four bare packets stays below :data:`BARE` on average."""
 UDP_SHARE: Final = 4
 """A UDP service expects replies if a server has sent one for this many packets."""
 
@@ -119,7 +121,15 @@ class SilenceDetector(Generic[K]):
         return self._suspects
 
     def on_change(
-        self, key: K, before: Traffic, after: Traffic, now: float, *, active: int, streams: bool
+        self,
+        key: K,
+        before: Traffic,
+        after: Traffic,
+        now: float,
+        *,
+        active: int,
+        streams: bool,
+        ipv4: bool = False,
     ) -> bool:
         """Handle changed totals of a real server; return whether it serves clients.
 
@@ -127,7 +137,8 @@ class SilenceDetector(Generic[K]):
         """
         new = _difference(before, after)
         replied = new.packets_out > 0
-        bare = _is_bare(new.packets_in, new.bytes_in) and _is_bare(new.packets_out, new.bytes_out)
+        bare = _is_bare(new.packets_in, new.bytes_in)
+        bare &= _is_bare(new.packets_out, new.bytes_out, BARE_IPV4_REPLY if ipv4 else BARE)
         if min(new) < 0 or (replied and (active or not bare or not streams)):
             # The server's counters were zeroed, or it is healthy.
             self._suspects.pop(key, None)
@@ -178,6 +189,6 @@ def _difference(before: Traffic, after: Traffic) -> Traffic:
     return Traffic(*[new - old for old, new in zip(before, after, strict=True)])
 
 
-def _is_bare(packets: int, size: int) -> bool:
+def _is_bare(packets: int, size: int, longest: int = BARE) -> bool:
     """Return whether *packets* have no content: they only open, confirm or end connections."""
-    return size <= packets * BARE
+    return size <= packets * longest

@@ -10,7 +10,7 @@ from typing import Final, TypeAlias, final
 
 from lvskeeper.core.ipvs.codec.decode_traffic import Traffic, TrafficReader, read_name
 from lvskeeper.core.ipvs.silence import Found, SilenceDetector
-from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.kernel.ipvs.proc import has_several_clients
 from lvskeeper.observe.events import health as events
@@ -99,6 +99,7 @@ class ReplyWatch:
                     started,
                     active=active,
                     streams=streams,
+                    ipv4=key.family is Family.INET,
                 )
         if replied:
             self._replied[self._names[key]] = started

@@ -98,6 +98,15 @@ async def test_a_server_and_its_service_fall_silent_and_reply_again(
 
 
 @pytest.mark.asyncio
+async def test_short_answers_are_no_silence(monkeypatch: pytest.MonkeyPatch) -> None:
+    site = Site(monkeypatch)
+    site.watch.follow(DirectorSpec(virtual_servers=(site.virtual,)))
+    for _ in range(8):
+        site.count(ONE, 4, 20, 20, 1144, 1652)  # as counted for nginx with a page of three bytes
+        assert await site.look() == []
+
+
+@pytest.mark.asyncio
 @pytest.mark.parametrize("leaves", ["the virtual server", "the real server"])
 async def test_what_returns_to_the_table_is_not_silent(
     monkeypatch: pytest.MonkeyPatch, leaves: str
