@@ -28,6 +28,8 @@ SECONDS, RATE, KEEPERS = 30, 4, 30
 PAUSES = (1, 2, 3, 5)
 RESTART_RATE = 10
 CAPACITY, OVERLOAD = 10, 1.1
+OVERLOAD_SECONDS = 120
+"""The queues pass the timeout of the checks after about one minute."""
 TIES = 1
 """Chance decides who gets a client while two servers have as many connections."""
 
@@ -68,7 +70,7 @@ async def restarts(service: WebService) -> tuple[int, int]:
 
 
 async def overload(service: WebService) -> tuple[int, int]:
-    visits = await service.visits(2 * SECONDS, OVERLOAD * CAPACITY * service.count)
+    visits = await service.visits(OVERLOAD_SECONDS, OVERLOAD * CAPACITY * service.count)
     return failed(visits), len(visits)
 
 

@@ -40,6 +40,11 @@ class Scope(NamedTuple):
     size: int = STRICT_LIMIT
     """Connections in the window beside the checks."""
 
+    @property
+    def counts_syns(self) -> bool:
+        """Whether a second SYN of a probe could make a check exceed the limit."""
+        return self.size < STRICT_LIMIT
+
 
 def scopes_of(checks: Iterable[CheckSpec]) -> Mapping[int, Scope]:
     """Return the scope of each port, given all *checks* that connect to one server.
@@ -72,7 +77,8 @@ def _strict(port: int, scheduled: int) -> Scope:
 
 def _pace(check: CheckSpec) -> tuple[float, int]:
     """Return the seconds between the new connections of *check*, and their number each time."""
-    if check.reconnect_interval:
+    # A server may close idle connections. Rare checks would pass the limit even so.
+    if check.reconnect_interval and check.delay_loop * STRICT_LIMIT <= WINDOW:
         return max(check.delay_loop, min(check.reconnect_interval, KEPT_SYN_INTERVAL)), 1
     return check.delay_loop, max(1, len(check.urls))
 

@@ -85,10 +85,16 @@ class ProbeState(Struct, gc=False):
         """Whether its round trip lengthens the timeout."""
         return self.round_trip is not None and self.round_trip > _STEP
 
-    def probe(self, target: Target, *, decides: bool) -> Probe:
-        """Return its next probe; if that *decides*, it must outlast the loss of a SYN."""
+    def probe(self, target: Target, *, decides: bool, single: bool) -> Probe:
+        """Return its next probe, with a *single* SYN if need be.
+
+        Otherwise, if the probe *decides*, it must outlast the loss of a SYN.
+        """
         backoff = BACKOFF ** min(self.timeouts, BACKOFF)
         timeout = min(self.answer_timeout * backoff, MAX_ANSWER_TIMEOUT)
+        if single:
+            longer = min(timeout + (SYNS - 1) * MIN_SYN_INTERVAL, 0.9 * KERNEL_SYN_INTERVAL)
+            return Probe(target, max(self.answer_timeout, longer))
         if not decides:
             return Probe(target, timeout)
         interval = max(MIN_SYN_INTERVAL, 0.55 * self.answer_timeout)

@@ -25,7 +25,7 @@ from msgspec import Struct
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.redispatch.budget import WINDOW, Budget, Scope
+from lvskeeper.core.redispatch.budget import MAX_PAUSE, WINDOW, Budget, Scope
 from lvskeeper.core.redispatch.probe_state import MIN_ANSWER_TIMEOUT, Probe, ProbeState, Target
 from lvskeeper.core.redispatch.rules import PENDING_TIMEOUT
 from lvskeeper.core.redispatch.weights import Suspicion
@@ -289,12 +289,12 @@ class Suspects:
             state = self.states[target]
             if not self._servers.is_up(target):
                 continue
-            if self._budget(target).spend(1, now):
+            if (budget := self._budget(target)).spend(1, now):
                 self._running[target] = now
-                probes.append(state.probe(target, decides=target not in self.unresponsive))
+                decides, single = target not in self.unresponsive, budget.scope.counts_syns
+                probes.append(state.probe(target, decides=decides, single=single))
             elif target in self.unresponsive:
-                state.began = now
-                self._withdraw(target)  # its trial
+                self._begin_trial(target, now)
             else:
                 self._repeat_in_advance(target, state, now)
         return probes
@@ -407,7 +407,13 @@ class Suspects:
         pause = self._budget(target).pause(now - failure.suspicion.since)
         failure.tried, failure.next_try = now, now + pause
         if self._servers.is_up(target):
-            self._again[target] = None
+            if failure.checkers or pause < MAX_PAUSE:
+                self._again[target] = None
+            elif target in self.unresponsive:
+                # No check shows that the port still admits the director, so only clients can.
+                self._begin_trial(target, now)
+            else:
+                self._end_failure(target)
             return
         self._withdraw(target)
         refused = self._refused_checkers(target)
@@ -415,6 +421,10 @@ class Suspects:
             self._check(target, sooner, now)
         else:
             self._end_failure(target)  # it is left to its schedule
+
+    def _begin_trial(self, target: Target, now: float) -> None:
+        self.states[target].began = now
+        self._withdraw(target)
 
     def _withdraw(self, target: Target) -> None:
         if self.unresponsive.pop(target, None) is not None:

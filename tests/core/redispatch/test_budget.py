@@ -29,6 +29,7 @@ def budget_for(*checks):
         ([], 5),
         ([check(5, reconnect_interval=300)], 2),
         ([check(5, reconnect_interval=5)], 30),
+        ([check(8, reconnect_interval=300)], 0),
         ([check(60), check(60, alpha=True)], 3),
         ([check(60), check(30)], 2),
         ([check(10, urls=(Url("/a"), Url("/b")))], 30),

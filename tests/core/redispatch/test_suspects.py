@@ -184,6 +184,21 @@ def test_the_timeout_follows_a_path_that_has_slowed():
     assert farm.suspects.states[A].answer_timeout == pytest.approx(0.6)
 
 
+def test_with_rare_checks_each_probe_is_one_syn():
+    farm = Farm(A, delay_loop=60)
+    farm.suspects.on_refusal(A, 10.0)
+    for now in (10.0, 12.0, 14.0):
+        (probe,) = farm.due(now)
+        assert (probe.syns, probe.timeout < 1) == (1, True)
+        farm.suspects.on_result(A, SILENT, now)
+
+
+def test_a_port_without_a_check_is_no_suspect_for_ever():
+    farm = Farm(A, port=81).fail(A, 10.0)
+    farm.probe_times(REFUSED, 10, 60)
+    assert not farm.suspects.failing
+
+
 def test_a_closed_port_elsewhere_fails_no_trial():
     farm = Farm(A, delay_loop=10).fail(A, 10.0)
     farm.due(11.5)

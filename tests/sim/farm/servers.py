@@ -38,7 +38,7 @@ class Server:
     """Requests a second."""
     backlog: int
     limit: int
-    """Connections of one address in 30 s that it admits; as in ufw, rejected ones count too."""
+    """Connections of one address in 30 s that it admits; as in ufw, rejected ones count twice."""
     busy_until: float = 0.0
     seen: dict = field(default_factory=lambda: defaultdict(list))
 
@@ -55,6 +55,7 @@ class Server:
             return ""
         self.seen[source].append(now)
         if self.limit and sum(now - at <= LIMIT_WINDOW for at in self.seen[source]) > self.limit:
+            self.seen[source].append(now)
             return "rejects"
         if fault := self.has(now, "refuses", "rejects"):
             return fault.how

@@ -146,8 +146,12 @@ def rate_limit(chance):
         rate=4,
         seconds=75,
     )
-    if chance.random() < 0.5:
+    if (kind := chance.random()) < 0.4:
         return replace(story, abuse=len(story.weights))
+    if kind < 0.6:
+        start, numbers = chance.uniform(40, 55), range(len(story.weights))
+        faults = tuple(Fault(number, "far", start, 5, 0.3) for number in numbers)
+        return replace(story, faults=faults, seconds=100)
     # In the first 30 s, a retry and the checks of the start can use up the limit on their own.
     seconds, pause = chance.choice((0.3, 2, 4)), chance.uniform(1, 5)
     story = _in_turn(chance, story, "refuses", seconds, pause, after=40)

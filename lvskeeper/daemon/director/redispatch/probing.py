@@ -247,5 +247,5 @@ class Probing:
         if key in virtual.redispatch.unresponsive:
             return "no other real server can take its clients"
         if any(target in self.suspects.failing for target in self._targets(virtual, key)):
-            return "its budget has no probe left, so the next client tries it"
+            return "the next client tries it, instead of a probe"
         return "it answers again"
