@@ -5,7 +5,7 @@ checks. The scheduled checks always run, and have their part of the budget set a
 and all early checks must fit in the rest.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from math import ceil, inf
 from typing import Final, NamedTuple, final
 
@@ -47,38 +47,41 @@ class Scope(NamedTuple):
 
 
 def scopes_of(checks: Iterable[CheckSpec]) -> Mapping[int, Scope]:
-    """Return the scope of each port, given all *checks* that connect to one server.
+    """Return the scope of each port, given all *checks* that may connect to one server.
 
     ufw counts the connections to all limited ports together. So the ports with rare checks share
     their budget, if their checks would pass that. Ports without checks then have the entry 0.
     """
-    counts: dict[int, int] = {}
-    frequent: set[int] = set()
+    by_port: dict[int, list[CheckSpec]] = {}
     for check in {check.request for check in checks}:
-        pause, connections = _pace(check)
-        counts[check.port] = counts.get(check.port, 0) + ceil(WINDOW / pause) * connections
-        if pause * STRICT_LIMIT <= WINDOW:
-            frequent.add(check.port)
-    rare = {
-        port: count
-        for port, count in counts.items()
-        if count <= STRICT_LIMIT and port not in frequent
-    }
-    scopes = {port: Scope(port, is_strict=False, size=RESERVE) for port in counts}
-    if rare and (total := sum(rare.values())) <= STRICT_LIMIT:
-        return scopes | dict.fromkeys((0, *rare), _strict(0, total))
-    return scopes | {port: _strict(port, count) for port, count in rare.items()}
+        by_port.setdefault(check.port, []).append(check)
+    scopes = {port: _scope(port, own) for port, own in by_port.items()}
+    strict = [port for port, scope in scopes.items() if scope.is_strict]
+    shared = _scope(0, [check for port in strict for check in by_port[port]])
+    if strict and shared.is_strict:
+        scopes |= dict.fromkeys((0, *strict), shared)
+    return scopes
 
 
-def _strict(port: int, scheduled: int) -> Scope:
-    # One more connection is a retry, or the second probe after a start.
-    return Scope(port, size=max(0, STRICT_LIMIT - scheduled - 1))
+def is_frequent(interval: float) -> bool:
+    """Return whether connections at this *interval* reach the strict limit on their own."""
+    return interval * STRICT_LIMIT <= WINDOW
+
+
+def _scope(port: int, checks: Collection[CheckSpec]) -> Scope:
+    paces = list(map(_pace, checks))
+    scheduled = sum(ceil(WINDOW / pause) * connections for pause, connections in paces)
+    if scheduled > STRICT_LIMIT or any(is_frequent(pause) for pause, _ in paces):
+        return Scope(port, is_strict=False, size=RESERVE)
+    # Without retries, the second probe after a start still needs one connection.
+    retries = max([1, *(check.retry for check in checks)])
+    return Scope(port, size=max(0, STRICT_LIMIT - scheduled - retries))
 
 
 def _pace(check: CheckSpec) -> tuple[float, int]:
     """Return the seconds between the new connections of *check*, and their number each time."""
     # A server may close idle connections. Rare checks would pass the limit even so.
-    if check.reconnect_interval and check.delay_loop * STRICT_LIMIT <= WINDOW:
+    if check.reconnect_interval and is_frequent(check.delay_loop):
         return max(check.delay_loop, min(check.reconnect_interval, KEPT_SYN_INTERVAL)), 1
     return check.delay_loop, max(1, len(check.urls))
 

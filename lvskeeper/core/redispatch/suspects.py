@@ -25,7 +25,7 @@ from msgspec import Struct
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.redispatch.budget import MAX_PAUSE, WINDOW, Budget, Scope
+from lvskeeper.core.redispatch.budget import MAX_PAUSE, WINDOW, Budget, Scope, is_frequent
 from lvskeeper.core.redispatch.probe_state import MIN_ANSWER_TIMEOUT, Probe, ProbeState, Target
 from lvskeeper.core.redispatch.rules import PENDING_TIMEOUT
 from lvskeeper.core.redispatch.weights import Suspicion
@@ -240,12 +240,13 @@ class Suspects:
     def on_no_server_left(self, target: Target, now: float) -> None:
         """Begin the checks of *target* now, because a sorry or backup server waits for them.
 
-        With a strict budget, the server could not return as quickly.
+        With rare checks, the server might not return as quickly.
         """
         failure = self.failing.get(target)
         if failure and not failure.checked_early and not self._budget(target).scope.is_strict:
             failure.checked_early = True
-            self._check(target, [checker for checker in failure.checkers if checker.up], now)
+            frequent = (found for found in failure.checkers if is_frequent(found.spec.delay_loop))
+            self._check(target, [checker for checker in frequent if checker.up], now)
 
     def review(self, now: float) -> None:
         """End the failures that checks have disproved, and try the other failing targets again."""

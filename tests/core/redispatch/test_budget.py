@@ -27,6 +27,8 @@ def budget_for(*checks):
         ([check(30)], 3),
         ([check(60)], 3),
         ([], 5),
+        ([check(10, retry=3)], 0),
+        ([check(60, retry=3)], 1),
         ([check(5, reconnect_interval=300)], 2),
         ([check(5, reconnect_interval=5)], 30),
         ([check(8, reconnect_interval=300)], 0),

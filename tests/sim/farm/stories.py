@@ -155,7 +155,8 @@ def rate_limit(chance):
     # In the first 30 s, a retry and the checks of the start can use up the limit on their own.
     seconds, pause = chance.choice((0.3, 2, 4)), chance.uniform(1, 5)
     story = _in_turn(chance, story, "refuses", seconds, pause, after=40)
-    return replace(story, abuse=chance.choice((0, 0, 2)), seconds=100)
+    lines = chance.choice(("", "retry 3\ndelay_before_retry 2"))
+    return replace(story, abuse=chance.choice((0, 0, 2)), seconds=100, lines=lines)
 
 
 def long_retries(chance):

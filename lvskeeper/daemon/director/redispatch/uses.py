@@ -18,6 +18,8 @@ from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.units import NO_ADDRESS, Address
 
+MAX_HOSTS: Final = 4096
+"""Addresses whose uses stay indexed; the probes in advance ask for each address only once."""
 _CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 
 
@@ -145,12 +147,17 @@ class Uses:
             return host
         servers = self._servers.get(address, ())
         checks = (check for _, server in servers for check in server.checks)
-        host = _Host(scopes_of(check for check in checks if connects_to(check, address)))
+        # A script often connects to the port of its server.
+        host = _Host(
+            scopes_of(check for check in checks if check.script or connects_to(check, address))
+        )
         for use in self._by_address.get(address, ()):
             host.add(use, use.target.server.port)
         for virtual, server in servers:
             if virtual.name not in self._by_name and (plain := _plain_use(virtual, server)):
                 host.add(plain, server.port)
+        if len(self._hosts) >= MAX_HOSTS:
+            self._hosts.clear()
         self._hosts[address] = host
         return host
 
