@@ -9,7 +9,7 @@ from sim.farm.director import PLAIN, REDISPATCH, SUSPECTS, play
 from sim.farm.ipvs import SCHEDULERS
 from sim.farm.judge import faults_of
 from sim.farm.servers import Fault
-from sim.farm.stories import KINDS, Story, story_of
+from sim.farm.stories import HTTP, KINDS, Story, story_of
 from support.paths import ROOT, TESTS
 
 from lvskeeper.core.redispatch.budget import RESERVE
@@ -57,12 +57,15 @@ def test_persistent_clients_leave_a_server_that_refuses_for_longer_than_the_retr
     assert play(story, PLAIN).failed >= 100
 
 
-def test_a_sorry_server_takes_over_after_the_retries_and_leaves_as_quickly():
+@pytest.mark.parametrize("warm_up", [0.0, 0.8])
+def test_a_sorry_server_takes_over_after_the_retries_and_leaves_as_quickly(warm_up):
     fault = Fault(0, "refuses", 10.5, 2.5)
-    story = Story(1, (fault,), (1,), delay_loop=6, rate=20, lines="sorry_server 10.0.0.1 81")
+    faults = fault, Fault(0, "fails", fault.end, warm_up)
+    lines = "sorry_server 10.0.0.1 81\ndelay_before_retry 1"
+    story = Story(1, faults, (1,), check=HTTP, delay_loop=6, rate=20, lines=lines)
     times = {event.NAME: at for at, event in play(story, SUSPECTS).events}
     assert 1 <= times["quorum_lost"] - fault.start < 1.3
-    assert times["quorum_gained"] - fault.end < 0.8
+    assert times["quorum_gained"] - faults[1].end < 1
 
 
 def test_the_last_server_is_left_to_its_schedule():

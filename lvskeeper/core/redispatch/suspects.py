@@ -39,6 +39,8 @@ NO_PROBE_DELAY: Final = 0.6
 """Seconds. The least wait after which clients stand in for a probe."""
 NO_PROBE_SILENCE: Final = 2.5
 """Seconds. The same if the server is silent, and has failed no probe: it may be merely full."""
+TRIAL_TIMEOUT: Final = 2.5
+"""Seconds of a trial after which a client that fails begins a new failure, with short pauses."""
 FIRST_PROBE_INTERVALS: Final = (1.0, 5.0, 20.0, 60.0)
 """Seconds between the probes of a server that has never answered; the last one repeats."""
 MIN_LASTING_DELAY: Final = 1.0
@@ -174,6 +176,8 @@ class Suspects:
         if not self._servers.is_up(target):
             return False
         if (failure := self.failing.get(target)) is not None:
+            if now - self.states[target].began > TRIAL_TIMEOUT:
+                failure.suspicion = failure.suspicion._replace(since=now)
             self._suspect(target, failure, now)  # its trial has failed
             return False
         if not self._has_answered(target):
@@ -417,8 +421,10 @@ class Suspects:
                 self._end_failure(target)
             return
         self._withdraw(target)
-        refused = self._refused_checkers(target)
-        if sooner := [checker for checker in refused if pause < checker.spec.delay_loop]:
+        down = self._refused_checkers(target)
+        if failure.checked_early:  # it must return early, too, even if it first sends errors
+            down = [checker for checker in failure.checkers if _gets_answers_while_down(checker)]
+        if sooner := [checker for checker in down if pause < checker.spec.delay_loop]:
             self._check(target, sooner, now)
         else:
             self._end_failure(target)  # it is left to its schedule
@@ -481,6 +487,10 @@ class Suspects:
     def _probe_in_advance(self, target: Target, due: float) -> None:
         self.states[target].next_probe = due
         heapq.heappush(self._unknown, (due, next(self._numbers), target))
+
+
+def _gets_answers_while_down(checker: Checker) -> bool:
+    return not checker.up and checker.last is not None and checker.last.phase is not Phase.TIMEOUT
 
 
 def _has_passed(failure: Failure) -> bool:

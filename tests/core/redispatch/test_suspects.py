@@ -199,6 +199,14 @@ def test_a_port_without_a_check_is_no_suspect_for_ever():
     assert not farm.suspects.failing
 
 
+def test_a_refusal_long_after_the_start_of_a_trial_is_a_new_failure():
+    farm = Farm(A, delay_loop=10).fail(A, 10.0)
+    farm.due(11.5)
+    farm.suspects.on_refusal(A, 18.0)
+    assert not farm.suspects.unresponsive[A].is_lasting
+    assert (farm.due(19.5), farm.suspects.unresponsive) == ([], {})
+
+
 def test_a_closed_port_elsewhere_fails_no_trial():
     farm = Farm(A, delay_loop=10).fail(A, 10.0)
     farm.due(11.5)
