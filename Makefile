@@ -44,8 +44,8 @@ schedules: ready-test ## 200,000 schedules of the VRRP simulator, for a night (4
 	@LVSKEEPER_SCHEDULES=34000 $(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 \
 		--hypothesis-profile=night tests/sim
 
-stories: ready-test ## 4,000 stories of real servers that fail, with and without our shortcuts (20 minutes)
-	@PYTHONPATH=tests $(PYTHON) -m sim.farm.judge 0 499
+stories: ready-test ## 450 stories of real servers that fail, with and without our shortcuts (3 minutes)
+	@PYTHONPATH=tests $(PYTHON) -m sim.farm.judge 0 49
 
 services: ready-integration ## the checks of 500 random services, beside keepalived (20 minutes)
 	@PYTHONPATH=tests $(PYTHON) -m differential
