@@ -30,8 +30,6 @@ RESTART_RATE = 10
 CAPACITY, OVERLOAD = 10, 1.1
 OVERLOAD_SECONDS = 120
 """The queues pass the timeout of the checks after about one minute."""
-TIES = 1
-"""Chance decides who gets a client while two servers have as many connections."""
 
 
 def haproxy_text(service: WebService) -> str:
@@ -110,7 +108,7 @@ def compare() -> None:
     own, theirs = found["lvskeeper"], found["HAProxy"]
     for name in ("answers 500", "hangs"):
         usual = sum(theirs[name])
-        show(Bound(f"first file, {name}: failures", sum(own[name]), usual, usual + TIES, "HAProxy"))
+        show(Bound(f"first file, {name}: failures", sum(own[name]), usual, usual, "HAProxy"))
     for name in ("2 restart", "3 restart"):
         show(Bound(f"first file, {name}: failures", own[name][0], theirs[name][0], 0, "HAProxy"))
     limit = theirs["overload"][0]
