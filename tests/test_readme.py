@@ -11,6 +11,7 @@ from support.paths import ROOT, TESTS
 
 from lvskeeper.cli.main import COMMANDS, build_parser, main
 from lvskeeper.config.load import load
+from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.config_files import LocalFiles
 
@@ -119,3 +120,12 @@ def test_every_command_has_a_help(command: str) -> None:
         check=True,
     )
     assert done.stdout.startswith(f"usage: lvskeeper {command}")
+
+
+@pytest.mark.parametrize("status", [200, 301, 403, 404, 500, 503])
+def test_the_first_configuration_passes_each_status_below_500(status: int) -> None:
+    config = load(str(ROOT / "conf/first.conf"), LocalFiles()).config
+    (virtual,) = compile_director(config).virtual_servers
+    for server in virtual.real_servers:
+        ((url,),) = (check.urls for check in server.checks)
+        assert any(low <= status <= high for low, high in url.statuses) is (status < 500)
