@@ -37,6 +37,7 @@ def test_the_stories_find_the_faults_of_a_release_that_had_them(tmp_path):
     assert found >= set(KINDS) - {"outage", "crash_loop", "overload"}
 
 
+# With ovf, a weight is a limit of connections, so these servers with weight 1 count as full.
 @pytest.mark.parametrize("scheduler", sorted(set(SCHEDULERS) - {"ovf"}))
 def test_a_rolling_restart_fails_no_client_with_redispatch(scheduler):
     faults = (Fault(0, "refuses", 8, 2), Fault(1, "refuses", 11, 2))

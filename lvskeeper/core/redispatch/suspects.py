@@ -7,7 +7,7 @@ is up or down is left to its checks, whose retries keep their pauses.
 
 It stays unresponsive until it answers a probe, a check or a client. If its :class:`Budget` has no
 probe left, clients stand in: it gets a *trial*, in which it takes them again, and a client that
-fails makes it unresponsive. That does not hold while probes have lately shown clients to be wrong.
+fails makes it unresponsive. Clients can also begin a failure then, but not after a false alarm.
 
 A server that has never answered the director cannot be unresponsive, because a firewall may admit
 only its clients. With ``redispatch``, each server is probed in advance, which measures the path.
