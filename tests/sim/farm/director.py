@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import NamedTuple
 
 import pytest
-from sim.farm.clock import VirtualLoop
+from sim.clock import VirtualLoop
 from sim.farm.ipvs import Service
 from sim.farm.network import CLIENT_TIMEOUT, Network
 from sim.farm.servers import Probes, Server

@@ -1,6 +1,7 @@
 """An event loop without sockets and threads, whose time jumps to the next timer."""
 
 import asyncio
+import contextvars
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
@@ -8,6 +9,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         super().__init__()
         self._now = 0.0
         self._selector = self
+        self._readers = {}
 
     def time(self):
         return self._now
@@ -34,8 +36,14 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def _write_to_self(self):
         pass
 
-    def add_reader(self, *_):
-        pass
+    def add_reader(self, sock, callback, *arguments):
+        self._readers[sock] = callback, arguments, contextvars.copy_context()
 
-    def remove_reader(self, *_):
-        pass
+    def remove_reader(self, sock):
+        self._readers.pop(sock, None)
+
+    def wake(self, sock):
+        """Call the reader of the simulated socket *sock*."""
+        if reader := self._readers.get(sock):
+            callback, arguments, context = reader
+            context.run(callback, *arguments)

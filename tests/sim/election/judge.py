@@ -1,0 +1,170 @@
+"""Judges stories by their clients. `python -m sim.election.judge` plays the whole matrix."""
+
+import argparse
+import sys
+from collections import Counter
+from dataclasses import replace
+from itertools import combinations, product
+from math import inf
+from multiprocessing import Pool
+from random import Random
+
+from sim.election.code import CURRENT, RELEASE
+from sim.election.faults import FAULTS, OF_LINKS, ORDERS
+from sim.election.limits import limit_of
+from sim.election.network import ADVERT, BACK, DATAGRAM, FRONT, OWN
+from sim.election.setups import KEEPALIVED, NAMES, SERVICE, Setup
+from sim.election.story import SAMPLE, play
+
+from lvskeeper.core.vrrp.machine.timers import LOWEST, master_down_time
+
+MARGIN = 1.0
+"""Seconds by which service may return later than with plain VRRP."""
+CALM = 10.0
+"""The last seconds of a story, in which the address may move once at most."""
+
+FILES = [
+    Setup(),
+    Setup((101, 100), "2"),
+    Setup((100, 100), "impaired"),
+    Setup((100, 100), "impaired", "nopreempt", layout="group"),
+    Setup(layout="two"),
+    Setup(layout="group", interval=0.2),
+    Setup((255, 100), "0"),
+    Setup((2, 1), "impaired"),
+    Setup((1, 1), "0", "nopreempt"),
+    Setup((150, 130, 110)),
+    Setup(weight=SERVICE),
+]
+NETWORKS = [
+    Setup(layout="own", joined_on=OWN),
+    Setup((100, 100), "impaired", joined_on=FRONT),
+    Setup(weight="impaired", bridge=True),
+    Setup(cloud=True),
+    Setup(gateway=False),
+    Setup(pings=False, layout="two"),
+    Setup(pings=False, traffic=False),
+]
+SETUPS = [
+    *FILES,
+    *(replace(setup, watch=True) for setup in FILES + NETWORKS),
+    Setup(waits=True),
+    Setup((255, 100), "0", waits=True),
+    Setup(waits=True, watch=True, layout="group"),
+    Setup(versions=(CURRENT, KEEPALIVED)),
+    Setup(versions=(KEEPALIVED, CURRENT), watch=True),
+]
+MIXED = [
+    Setup(versions=versions, watch=watch, layout="two")
+    for versions, watch in product([(CURRENT, RELEASE), (RELEASE, CURRENT)], [False, True])
+]
+
+
+def violations(setup, story):
+    """Yield what is wrong with *story*."""
+    own = play(setup, story)
+    yield from _worse(setup, story, own)
+    yield from _kept_back(setup, own)
+    yield from _restless(setup, own)
+    yield from _bad_handover(story, own)
+    names = {step.partition("@")[0] for step in story.split()}
+    if setup.watch and names <= OF_LINKS and own.recovery == inf and _able(own):
+        yield "a silent link has no end"
+
+
+def _able(own):
+    return [machine for machine in own.site.machines if own.site.network.could_serve(machine)]
+
+
+def _worse(setup, story, own):
+    if not own.outage or story.split()[-1].partition("@")[0] in ORDERS:
+        return
+    plain = play(setup, story, plain=True)
+    # From another state, the step may hit another role. It then costs one take-over.
+    other = master_down_time(3, LOWEST, setup.interval) * (plain.before != own.before)
+    late = own.recovery == inf or own.outage > max(plain.outage, other) + MARGIN + SAMPLE
+    if late and plain.recovery < inf:
+        yield f"worse than VRRP: {own.outage:.1f} s instead of {plain.outage:.1f} s"
+
+
+def _kept_back(setup, own):
+    holders = own.site.holders
+    acts = setup.weight in {"impaired", "0", SERVICE} or "nopreempt" not in setup.lines
+    if acts and holders and _able(own) and not any(machine.healthy for machine in holders):
+        yield "a failed director keeps the address"
+
+
+def _restless(setup, own):
+    if sum(at > own.served[-1][0] - CALM for at in own.takeovers) > 1:
+        yield f"the address keeps moving: {len(own.takeovers)} take-overs"
+    network = own.site.network
+    for first, second in combinations(own.site.holders, 2):
+        ways = [(link, ADVERT) for link in setup.advert_links]
+        if first.setup.watch and second.setup.watch:
+            ways.append((setup.joined_on, DATAGRAM))
+        if any(network.connects(first.ports[at], second.ports[at], kind) for at, kind in ways):
+            yield "two holders"
+
+
+def _bad_handover(story, own):
+    name, _, where = story.split()[-1].partition("@")
+    if name != "handover" or not own.result or own.before != [where]:
+        return
+    holders = own.site.holders
+    if own.served[0][1] and own.outage > 2 * SAMPLE:
+        yield "a handover fails clients"
+    elif where in {machine.name for machine in holders}:
+        yield "the address does not stay away"
+    elif any(machine.shortage for machine in holders):
+        yield "a handover accepts an unfit peer"
+
+
+def steps_of(setup):
+    links = {FRONT, *setup.needs, *setup.advert_links}
+    names = [name for name in FAULTS if name.rpartition("_")[2] not in {BACK, OWN} - links]
+    steps = [f"{name}@{at}" for name in names for at in NAMES[: len(setup.priorities)]]
+    return [*steps, "only_services", "no_adverts"]
+
+
+def stories_of(setup, pairs):
+    """Return each single fault, and *pairs* of the pairs."""
+    steps = steps_of(setup)
+    singles = [step for step in steps if not step.startswith("repair")]
+    both = [f"{first} {second}" for first, second in product(singles, steps) if first != second]
+    return singles + Random(str(setup)).sample(both, min(pairs, len(both)))
+
+
+def verdict(case):
+    """Return each violation of *case*, with the limit in the manual that explains it, if any."""
+    return [(found, limit_of(*case, found)) for found in violations(*case)]
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--pairs", type=int, default=sys.maxsize, help="for each setup")
+    parser.add_argument("--only", default="", help="a word in the setup or in the story")
+    parser.add_argument("--release", action="store_true", help=f"judge the rules of {RELEASE}")
+    options = parser.parse_args()
+    setups = SETUPS + MIXED
+    if options.release:
+        setups = [
+            replace(it, versions=(RELEASE,) * 3) for it in SETUPS if KEEPALIVED not in str(it)
+        ]
+    cases = [(setup, story) for setup in setups for story in stories_of(setup, options.pairs)]
+    cases = [case for case in cases if options.only in f"{case[0]} {case[1]}"]
+    limits = Counter()
+    with Pool() as pool:
+        for (setup, story), found in zip(cases, pool.imap(verdict, cases, 20), strict=True):
+            limits.update(limit for _, limit in found)
+            for violation in (violation for violation, limit in found if not limit):
+                print(f"{setup} {story}: {violation}", flush=True)
+    violated = limits.pop(None, 0)
+    print(
+        *(f"{count:6} under the limit '{name}'" for name, count in limits.most_common()), sep="\n"
+    )
+    print(f"{len(cases)} stories, {violated} violations")
+    return int(bool(violated))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

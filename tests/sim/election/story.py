@@ -1,0 +1,119 @@
+"""Plays the steps of a story on a pair, and records what a client sees."""
+
+import asyncio
+import contextlib
+from dataclasses import replace
+from typing import NamedTuple
+
+from sim.clock import VirtualLoop
+from sim.election.code import CURRENT, code_of
+from sim.election.faults import FAULTS
+from sim.election.machine import Machine
+from sim.election.network import FRONT, VIRTUAL, Network, address
+from sim.election.setups import KEEPALIVED
+
+SAMPLE = 0.1
+"""Seconds between two clients."""
+START, SETTLE, WATCHED = 5.3, 6.1, 14.0
+"""Seconds after a start, half of those between two steps, and those after the last step."""
+VIP = address(FRONT, VIRTUAL)
+
+
+class Outcome(NamedTuple):
+    """What followed the last step. Times count from its beginning."""
+
+    before: list
+    """The names of the directors that had the address before it."""
+    result: object
+    served: list
+    """When clients came, and the name of the director that served each, or None."""
+    takeovers: list
+    site: "Site"
+
+    @property
+    def recovery(self):
+        """When the last client failed; infinite if the outage has no end."""
+        failed = [at + SAMPLE for at, name in self.served if name is None]
+        return float("inf") if self.served[-1][1] is None else max(failed, default=0.0)
+
+    @property
+    def outage(self):
+        return SAMPLE * sum(name is None for _, name in self.served)
+
+
+class Site:
+    def __init__(self, setup):
+        self.loop, self.setup = asyncio.get_running_loop(), setup
+        self.network = Network(
+            self.loop, cloud=setup.cloud, gateway=setup.gateway, pings=setup.pings
+        )
+        self.machines = [Machine(self.network, setup, n + 1) for n in range(len(setup.priorities))]
+        self.network.machines = self.machines
+        self.served = []
+
+    @property
+    def holders(self):
+        return [machine for machine in self.machines if VIP in machine.holds]
+
+    async def clients(self):
+        while True:
+            machine = self.network.serve(traffic=self.setup.traffic)
+            self.served.append((self.loop.time(), machine and machine.name))
+            await self.loop.advance(SAMPLE)
+
+    async def take(self, step):
+        """Take a step such as `stop@a`; without a name, it happens on all directors."""
+        name, _, where = step.partition("@")
+        machines = (machine for machine in self.machines if machine.name in (where or machine.name))
+        return [await FAULTS[name](machine) for machine in machines][-1]
+
+    async def drop_additions(self):
+        """Go on with plain VRRP, and with priorities that keep the present master."""
+        priorities, holders = self.setup.priorities, self.holders
+        if len(holders) == 1 and (own := priorities[holders[0].number - 1]) < max(priorities):
+            lower = max(1, own - 1)
+            priorities = tuple(it if it <= own else lower for it in priorities)
+        for machine in self.machines:
+            machine.update(setup=replace(machine.setup, priorities=priorities))
+        await self.loop.advance(1.5 * self.setup.interval)
+        for machine in self.machines:
+            await machine.hand_over(cancel=True)
+            machine.saved, machine.plain = None, machine.setup.weight != "service"
+            machine.update(setup=machine.setup.plain, shortage="")
+
+    async def play(self, steps, *, plain):
+        clients = self.loop.create_task(self.clients())
+        for machine in self.machines:
+            machine.start()
+            await self.loop.advance(START)
+        for step in steps[:-1]:
+            await self.take(step)
+            await self.loop.advance(SETTLE * (1 if step is steps[-2] else 2))
+        settled = self.loop.advance(SETTLE)
+        if plain:
+            await self.drop_additions()
+        await settled
+        began, before = self.loop.time(), [machine.name for machine in self.holders]
+        result = await self.take(steps[-1])
+        await self.loop.advance(WATCHED)
+        clients.cancel()
+        served = [(at - began, name) for at, name in self.served if at >= began]
+        takeovers = (at - began for it in self.machines for at in it.takeovers if at >= began)
+        return Outcome(before, result, served, sorted(takeovers), self)
+
+
+def play(setup, story, *, plain=False):
+    """Play *story*; with *plain*, the directors lose our additions before its last step."""
+
+    async def main():
+        asyncio.get_running_loop().set_exception_handler(lambda _, found: errors.append(found))
+        return await Site(setup).play(story.split(), plain=plain)
+
+    errors, versions = [], setup.versions[: len(setup.priorities)]
+    with contextlib.ExitStack() as stack:
+        for version in {CURRENT if it == KEEPALIVED else it for it in versions}:
+            stack.enter_context(code_of(version).simulated())
+        outcome = stack.enter_context(asyncio.Runner(loop_factory=VirtualLoop)).run(main())
+    if errors:
+        raise errors[0].get("exception") or AssertionError(errors[0])
+    return outcome
