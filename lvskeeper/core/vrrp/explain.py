@@ -1,9 +1,11 @@
 """Explain in one line why an instance is in its state, for ``status``."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from math import inf
 from typing import assert_never
 
 from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.order import outranks
 from lvskeeper.core.vrrp.states import Fault, State
 from lvskeeper.units import format_address, format_duration
 
@@ -21,6 +23,20 @@ def explain(instance: Instance, now: float) -> str:
             return f"BACKUP: {_backup(instance, now)}{_impaired(instance)}"
         case _ as never:
             assert_never(never)
+
+
+def order_notes(instance: Instance) -> Iterator[str]:
+    """Yield where the order of the directors comes before their priorities."""
+    if (standing := instance.standing) is None:
+        return
+    for peer in standing.peers:
+        name = format_address(peer.source) if len(peer.source) in {4, 16} else "the peer"
+        if (criterion := outranks(peer, standing.own)) is not None:
+            yield f"{name} outranks this director, which {criterion.value}"
+        elif (criterion := outranks(standing.own, peer)) is not None:
+            yield f"this director outranks {name}, which {criterion.value}"
+        elif standing.own.is_kept_back and peer.lowered > standing.own.lowered:
+            yield f"a tracked object has failed on {name}, so the priorities decide"
 
 
 def _listed(faults: Iterable[Fault]) -> str:
@@ -78,6 +94,8 @@ def _why_not(instance: Instance, now: float) -> str:
         return ""
     if not instance.spec.preempts:
         return ", higher, but nopreempt lets it be"
+    if instance.overdue != inf:
+        return ", higher, but the master outranks it"
     if instance.verdict.waiting:
         return f", higher, but it {_waiting(instance)}"
     if now < instance.preempt_at:

@@ -15,6 +15,7 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.effects import StateChanged
 from lvskeeper.core.vrrp.machine.fast_failover import Suspicion
+from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, Fault, Occasion, State
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
@@ -61,6 +62,12 @@ class Checkpoint(NamedTuple):
     weaker_advert_at: float | None = None
     former: Address = NO_ADDRESS
     former_until: float | None = None
+    standing: Standing | None = None
+    steps_back: Fault | None = None
+    outranked_since: float | None = None
+    overdue: float | None = None
+    discarded: Claim | None = None
+    usual: tuple[Address, int] = (NO_ADDRESS, 0)
 
 
 @final
@@ -103,6 +110,7 @@ class Input(Struct, frozen=True):
     at: float = 0.0
     track: TrackId | None = None
     status: Status | None = None
+    standing: Standing | None = None
 
 
 @final
@@ -227,6 +235,7 @@ class Tape:
 
 def _input(raw: Raw) -> Input:
     kind, key, advert, source, event, news = raw
+    track, status = news or (None, None)
     return Input(
         kind,
         key,
@@ -237,13 +246,15 @@ def _input(raw: Raw) -> Input:
         event.occasion if isinstance(event, ev.AnnouncementDue) else None,
         event.by if isinstance(event, ev.LoopStalled) else 0.0,
         _time(event),
-        *(news or (None, None)),
+        track,
+        status,
+        event.standing if isinstance(event, ev.Compared) else None,
     )
 
 
 def _time(event: ev.Event | None) -> float:
     match event:
-        case ev.MasterLost(_, at) | ev.AddressesElsewhere(at) | ev.Postponed(at):
+        case ev.MasterLost(_, at) | ev.AddressesElsewhere(at) | ev.Postponed(at) | ev.Advanced(at):
             return at
         case _:
             return 0.0
@@ -263,7 +274,7 @@ _PLAIN: Final = {
 }
 
 
-def event_of(recorded: Input) -> ev.Event:  # noqa: PLR0911 - one case an event
+def event_of(recorded: Input) -> ev.Event:  # noqa: C901, PLR0911 - one case an event
     """Return the event of an input; raise ``ValueError`` if there is no such event."""
     match recorded.event:
         case "Faulted" if recorded.fault is not None:
@@ -278,6 +289,10 @@ def event_of(recorded: Input) -> ev.Event:  # noqa: PLR0911 - one case an event
             return ev.AddressesElsewhere(recorded.at)
         case "Postponed":
             return ev.Postponed(recorded.at)
+        case "Advanced":
+            return ev.Advanced(recorded.at)
+        case "Compared":
+            return ev.Compared(recorded.standing)
         case "AnnouncementDue" if recorded.occasion is not None:
             return ev.AnnouncementDue(recorded.occasion)
         case "LoopStalled":

@@ -97,6 +97,11 @@ class InstanceSpec(Struct, frozen=True):
         return crc32(bytes((self.key.family, self.key.vrid)) + min(self.addresses, default=b""))
 
     @property
+    def place(self) -> int:
+        """A second number, for the time in which the directors' files have other addresses."""
+        return crc32(bytes((self.key.family, self.key.vrid)) + self.key.interface.encode())
+
+    @property
     def owner(self) -> bool:
         """Whether this router owns the virtual addresses."""
         return self.priority == OWNER

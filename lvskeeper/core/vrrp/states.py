@@ -61,11 +61,13 @@ class FaultKind(Enum):
     HANDOVER = "handed over"
     """No fault: a master offers its role at an operator's order."""
     UNUSABLE_LINK = "silent link beside an impaired peer"
+    NO_IP = "no answer over IP"
+    """Its adverts do not arrive, and a peer has better evidence that it can serve."""
 
 
 IMPAIRMENTS: Final = frozenset({
     FaultKind.PARTLY_REFUSED, FaultKind.NO_IPV6, FaultKind.DIRECTOR, FaultKind.GROUP_IMPAIRED,
-    FaultKind.MUTE, FaultKind.SILENT_LINK, FaultKind.HANDOVER,
+    FaultKind.MUTE, FaultKind.SILENT_LINK, FaultKind.HANDOVER, FaultKind.NO_IP,
 })  # fmt: skip
 """Faults that all routers may have at once, for example because of the same configuration.
 
@@ -87,6 +89,7 @@ class Fault(Struct, frozen=True):
 
 
 HANDOVER: Final = Fault(FaultKind.HANDOVER)
+MUTE: Final = Fault(FaultKind.MUTE)
 
 
 @final

@@ -5,7 +5,8 @@ from collections.abc import Iterator
 from lvskeeper.config.model.config import Cluster
 from lvskeeper.core.vrrp.links.spec import Timing, Unit, WatchSpec
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackKind
-from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
+from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, WatchConfig
+from lvskeeper.units import NO_ADDRESS
 
 
 def compile_watch(cluster: Cluster | None, own: str, router: RouterSpec) -> WatchConfig | None:
@@ -13,15 +14,23 @@ def compile_watch(cluster: Cluster | None, own: str, router: RouterSpec) -> Watc
     if cluster is None or not (cluster.watch_links and router.instances):
         return None
     others = [node for node in cluster.nodes if node.name != own]
-    number = next((node.number for node in cluster.nodes if node.name == own), 0)
+    here = next((node for node in cluster.nodes if node.name == own), None)
     if not others:
         return None
     timing = Timing.of([config.spec for config in router.instances])
     names = {node.number: node.name for node in others}
     peers = [node.address for node in others if node.address]
     peers += (peer.address for config in router.instances for peer in config.rules.peers)
-    spec = WatchSpec(number, names, tuple(units_of(router)), timing)
-    return WatchConfig(spec, cluster.token_file, cluster.port, tuple(dict.fromkeys(peers)))
+    serving = tuple(dict.fromkeys(name for config in router.instances for name in _serving(config)))
+    spec = WatchSpec(here.number if here else 0, names, tuple(units_of(router)), timing, serving)
+    address = (here and here.address) or NO_ADDRESS
+    return WatchConfig(spec, cluster.token_file, cluster.port, tuple(dict.fromkeys(peers)), address)
+
+
+def _serving(config: InstanceConfig) -> list[str]:
+    """Return the links that have addresses of *config*; its own, if a script places them."""
+    own, others = config.spec.key.interface, config.other_links
+    return [others.get(held.device, own) for held in config.addresses] or [own]
 
 
 def units_of(router: RouterSpec) -> Iterator[Unit]:

@@ -6,10 +6,7 @@ from enum import Enum
 from math import inf
 from typing import Final, NamedTuple, assert_never, final
 
-from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackKind
-from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation
@@ -150,8 +147,6 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
             simulation.set_link(node, failure.name, up=True)
         case Kind.SILENT_LINK:
             simulation.set_silent(node, failure.name, silent=False)
-            for key in _losers(node, failure.name, part):
-                simulation.give(node, key, ev.Healed(Fault(FaultKind.SILENT_LINK, failure.name)))
         case Kind.POWER | Kind.STOP:
             simulation.start(node)
         case Kind.SERVERS | Kind.CRASH:
@@ -162,27 +157,13 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
 
 def _fall_silent(node: Node, link: str, part: Partition, simulation: Simulation) -> None:
     watchers = [*simulation.watchers(node, link)]
-    losers = _losers(node, link, part)
-    simulation.set_silent(node, link, silent=True, copies=bool(losers))
-    if node.spec.watch is None or not losers:
+    # The heartbeats need a second link; the files show only the links of instances.
+    is_watched = len(part.nodes) > 1 and all(other.spec.watch for other in part.nodes)
+    simulation.set_silent(node, link, silent=True)
+    if is_watched and node.links - {link}:
+        simulation.watch_links(part)
+    else:
         _time_out(watchers, simulation)
-        return
-    simulation.wait(node.spec.watch.spec.timing.detection)
-    for key in losers:
-        simulation.give(node, key, ev.Faulted(Fault(FaultKind.SILENT_LINK, link)))
-
-
-def _losers(node: Node, link: str, part: Partition) -> list[InstanceKey]:
-    """Return the instances that ``watch_links`` impairs if *link* of *node* is silent.
-
-    That needs a second link for the heartbeats; the files show only the links of instances.
-    """
-    if len(part.nodes) < 2 or not all(other.spec.watch for other in part.nodes):
-        return []
-    if not node.links - {link}:
-        return []
-    members = (member for member in part.members if member.node is node)
-    return [member.config.spec.key for member in members if link in member.needed_links]
 
 
 def has_reporting_peer(failure: Failure, part: Partition) -> bool:

@@ -19,6 +19,7 @@ from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, Track
 from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
+from lvskeeper.daemon.rehearsal.watching import Watching
 
 if TYPE_CHECKING:
     from lvskeeper.core.vrrp.types import InstanceKey
@@ -70,8 +71,7 @@ class Simulation:
         """The instances whose addresses are installed."""
         self.down: Final[set[tuple[Node, str]]] = set()
         """Interfaces that pass no packets."""
-        self._copies = False
-        """Whether heartbeats bring the adverts that such an interface loses."""
+        self._watching: Watching | None = None
         self.log: dict[Member, list[Entry]] = {}
 
     @property
@@ -91,7 +91,7 @@ class Simulation:
         self._changed = -inf
         self.holds, self.log = set(saved.holds), {}
         self.down.clear()
-        self._copies = False
+        self._watching = None
 
     # -- what happens to nodes
 
@@ -145,14 +145,26 @@ class Simulation:
                 self._input(node, router.on(key, event, self._now))
         self.set_status(node, TrackId(TrackKind.INTERFACE, name), HEALTHY if up else FAILED)
 
-    def set_silent(self, node: Node, name: str, *, silent: bool, copies: bool = False) -> None:
-        """Let the interface *name* pass no packets although it has a link, or end that."""
-        (self.down.add if silent else self.down.discard)((node, name))
-        self._copies, self._changed = copies, self._now
+    def set_silent(self, node: Node, name: str, *, silent: bool) -> None:
+        """Let the interface *name* pass no packets although it has a link, or end that.
 
-    def give(self, node: Node, key: "InstanceKey", event: ev.Event) -> None:
-        """Give *event* to an instance of *node*."""
-        self._input(node, self.routers[node].on(key, event, self._now))
+        The end includes the wait of ``watch_links`` after a repair.
+        """
+        (self.down.add if silent else self.down.discard)((node, name))
+        watching, self._watching, self._changed = self._watching, None, self._now
+        for other, router in self.routers.items() if watching else ():
+            self._input(other, router.on_all(ev.Compared(None), self._now))
+
+    def watch_links(self, part: Partition) -> None:
+        """Run ``watch_links`` from now on; let the time pass in which its tests end."""
+        watching = self._watching = Watching(part, self.routers, self._now)
+        interval = watching.timing.interval
+        for _ in range(round(watching.timing.undecided / interval)):
+            end = self._now + interval
+            self._run(end, stops=False)
+            self._now = end
+            for node, (key, event) in watching.beat(self.down, end):
+                self._input(node, self.routers[node].on(key, event, end))
 
     def set_status(self, node: Node, track: TrackId, status: Status) -> None:
         """Give a tracked object of *node* a new status."""
@@ -190,8 +202,8 @@ class Simulation:
         """Run until the routers only repeat their adverts; return False if they never do."""
         return self._run(self._now + self._timeout)
 
-    def _run(self, end: float) -> bool:
-        while not self._is_stable():
+    def _run(self, end: float, *, stops: bool = True) -> bool:
+        while not (stops and self._is_stable()):
             due = min(router.deadline() for router in self.routers.values())
             if due > end:
                 return False
@@ -233,6 +245,8 @@ class Simulation:
             elif isinstance(effect, Happening):
                 member = members[effect.key]
                 self._changed = self._now
+                if self._watching is not None:
+                    self._watching.on_effect(node, effect, self._now)
                 self.log.setdefault(member, []).append(Entry(self.elapsed, effect))
                 if isinstance(effect, fx.HoldAddresses):
                     self.holds.add(member)
@@ -243,10 +257,11 @@ class Simulation:
             self._apply(node, self.routers[node].on_timer(self._now))
 
     def _deliver(self) -> None:
-        network, down = self._network, () if self._copies else self.down
+        network, watching = self._network, self._watching
         while self._packets:
             sender, priority = self._packets.popleft()
             spec = network.configs[sender].spec
+            down = () if watching and watching.vouches(sender.node, spec.key) else self.down
             if (sender.node, spec.key.interface) in down:
                 continue
             for receiver in network.receivers[sender]:

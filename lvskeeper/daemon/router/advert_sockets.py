@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.wire.packet import AH, VRRP, without_vrid
+from lvskeeper.core.vrrp.wire.peer_message import summed
 from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
@@ -29,8 +30,8 @@ class SocketNeed(Struct, frozen=True):
     """The sockets that the instances on one interface and address family need."""
 
     groups: tuple[Address, ...] = ()
-    plain: bool = False
     signed: bool = False
+    """Whether adverts have an authentication header; the other messages of peers have none."""
     below: str = ""
     """The interface below a VMAC, which must join the groups too."""
 
@@ -49,8 +50,7 @@ class _SocketPair:
             self.receivers: Final[list[Receiver]] = []
             self.sender: Final = enter(Sender(interface, key.family))
             self.signed: Final = enter(SignedSender(interface)) if need.signed else None
-            protocols = ((VRRP, need.plain), (AH, need.signed))
-            for protocol in (number for number, needed in protocols if needed):
+            for protocol in (VRRP, AH) if need.signed else (VRRP,):
                 receiver = Receiver(interface, key.family, protocol=protocol, groups=need.groups)
                 self.receivers.append(enter(receiver))
             self.reporter = self.sender
@@ -102,7 +102,7 @@ class AdvertSockets:
         """Open the sockets that *runtimes* need, and close all others."""
         below: dict[SocketKey, str] = {}
         groups: dict[SocketKey, set[Address]] = {}
-        kinds: dict[SocketKey, set[bool]] = {}
+        signed: set[SocketKey] = set()
         intervals: dict[SocketKey, list[float]] = {}
         for runtime in runtimes:
             key = runtime.wire
@@ -110,17 +110,11 @@ class AdvertSockets:
             groups.setdefault(key, set()).update(runtime.groups)
             if key.device != runtime.key.interface:
                 below[key] = runtime.key.interface
-            kinds.setdefault(key, set()).add(runtime.signed)
-            if runtime.config.spec.services:
-                kinds[key].add(False)  # reports have no authentication header
+            if runtime.signed:
+                signed.add(key)
         self._busy = {key for key, found in intervals.items() if _is_busy(found)}
         self._needs = {
-            key: SocketNeed(
-                tuple(sorted(found)),
-                plain=False in kinds[key],
-                signed=True in kinds[key],
-                below=below.get(key, ""),
-            )
+            key: SocketNeed(tuple(sorted(found)), key in signed, below.get(key, ""))
             for key, found in groups.items()
         }
         for key in [*self._advert_sockets]:
@@ -224,7 +218,8 @@ class AdvertSockets:
         for destination in runtime.destinations:
             # An error here also stops adverts, and is reported for them.
             with contextlib.suppress(OperatorError):
-                wire.reporter.send(message, source, destination, runtime.ttl, transparent=borrowed)
+                data = summed(message, source, destination, runtime.checksum)
+                wire.reporter.send(data, source, destination, runtime.ttl, transparent=borrowed)
 
     def can_send(self, runtime: InstanceRuntime, wall: float) -> bool:
         """Return whether adverts can be sent, using a test packet that all routers ignore."""

@@ -6,28 +6,29 @@ events come last, so that no log line delays an advert.
 """
 
 import asyncio
+import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from math import inf
-from typing import Final, Protocol, final
+from typing import Final, Protocol, assert_never, final
 
+from lvskeeper.core.election import effects as out
+from lvskeeper.core.election.election import Election
+from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.announce import Announcement, Planner
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
-from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.machine.instance_state import offer_time
-from lvskeeper.core.vrrp.machine.restraint import Wait
-from lvskeeper.core.vrrp.machine.router import Effects, Faults, Router
-from lvskeeper.core.vrrp.machine.timers import LOWEST
+from lvskeeper.core.vrrp.machine.instance_state import farewell, offer_time
+from lvskeeper.core.vrrp.machine.router import Apply, Effects, Faults, Router
 from lvskeeper.core.vrrp.recording import Tape
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
-from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind, State
+from lvskeeper.core.vrrp.states import MUTE, Cause, Fault, FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
-from lvskeeper.core.vrrp.wire.peer_message import PeerMessage, seal
+from lvskeeper.core.vrrp.wire.peer_message import SENDER_SIZE, PeerMessage, seal
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, RejectKind
 from lvskeeper.daemon.router.addresses.garp_sender import GarpSender
 from lvskeeper.daemon.router.advert_sockets import AdvertSockets
@@ -42,7 +43,7 @@ from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.units import NO_ADDRESS, Address, format_duration
 
 MAX_TICK_INTERVAL: Final = 1.0
 """Seconds. Longest time between two checks of how late the event loop is."""
@@ -55,7 +56,6 @@ MIN_SUSPENSION: Final = 0.5
 SUCCESSOR_TIMEOUT: Final = 10.0
 """Seconds that a stop waits for the next master at most, however long the advert interval is."""
 _YIELDED: Final = frozenset({Cause.HIGHER_PRIORITY, Cause.HIGHER_ADDRESS})
-_MUTE: Final = Fault(FaultKind.MUTE)
 
 
 class DriverCallbacks(Protocol):
@@ -95,9 +95,6 @@ class OtherWays(Protocol):
     def on_advert(self, key: InstanceKey, source: Address, priority: int, now: float) -> None:
         """Handle an advert that has arrived."""
 
-    def postpone(self, instance: Instance, now: float) -> Wait | None:
-        """Return how long the take-over of *instance* must wait for its links."""
-
 
 def suspended() -> float:
     """Return how long this machine has been suspended since its boot, in seconds."""
@@ -125,11 +122,14 @@ class VrrpDriver:
         """Reported problems with packets that belong to no instance."""
         self._core = Router(())
         self._running = False
-        self._resigned: dict[InstanceKey, asyncio.Future[None]] = {}
-        """Masters that have sent their last advert before a stop, and wait for their successor."""
+        self._resigned: dict[InstanceKey, asyncio.Future[int]] = {}
+        """Masters that have resigned before a stop, and wait for the priority of a successor."""
         self.planner: Final = Planner()
         self.advert_sockets: Final = AdvertSockets(self._on_readable, self._on_socket_failure)
-        self.restraint: Final = TakeoverRestraint(self.emit)
+        name = os.uname().nodename.partition(".")[0]
+        self.election: Final = Election(name, os.urandom(SENDER_SIZE))
+        self.restraint: Final = TakeoverRestraint(self.election)
+        self.on_need_services: Callable[[], None] = lambda: None
         self.heartbeats: OtherWays | None = None
         self.garp_sender: Final = GarpSender(self._on_unannounced)
         self._seen = self._loop.time()
@@ -142,6 +142,11 @@ class VrrpDriver:
     def core(self) -> Router:
         """The state machines; callers must not modify them."""
         return self._core
+
+    @property
+    def now(self) -> float:
+        """The time of the present turn."""
+        return self._seen
 
     def state(self, key: InstanceKey) -> State:
         """Return the state of an instance; INIT if there is no such instance."""
@@ -178,6 +183,7 @@ class VrrpDriver:
         specs = [runtime.config.spec for runtime in self.runtimes.values()]
         self._core = Router(specs, groups, statuses, faults)
         self._core.tape = Tape()
+        self._follow_instances()
         self._apply_instances()
 
     def start(self) -> None:
@@ -202,7 +208,9 @@ class VrrpDriver:
                 instance.spec for key, instance in self._core.instances.items() if key not in keys
             ]
             groups = [group.spec for group in self._core.groups.values()]
-            self.apply(self._core.reload(staying, groups, now), now)
+            effects = self._core.reload(staying, groups, now)
+            self._follow_instances()
+            self.apply(effects, now)
             for key in keys:
                 del self.runtimes[key]
 
@@ -237,7 +245,20 @@ class VrrpDriver:
                 effects = self._core.reload(
                     specs, groups, now, faults, successors, statuses=statuses
                 )
+                self._follow_instances()
                 self.apply(effects, now)
+
+    def _follow_instances(self) -> None:
+        """Let the election know the present instances."""
+        excluded = {
+            key: {held.address for held in runtime.config.addresses}.difference(
+                runtime.config.spec.addresses
+            )
+            for key, runtime in self.runtimes.items()
+        }
+        self.election.follow(self._core, excluded)
+        for key in self._core.instances:
+            self.runtimes[key].known_peers = self.election.known_peers(key)
 
     def _apply_instances(self) -> None:
         """Adapt the sockets and the tick to the present instances."""
@@ -272,13 +293,15 @@ class VrrpDriver:
             spec = self._core.instances[key].spec
             longest = max(longest, offer_time(spec.version, spec.interval))
         if self._resigned:
+            with self.turn():
+                self.election.stop(self._resigned)
             await asyncio.wait(self._resigned.values(), timeout=min(longest, SUCCESSOR_TIMEOUT))
 
     def _awaits_successor(self, key: InstanceKey, priority: int) -> bool:
         """Return whether *key* has resigned early; an advert with *priority* has arrived."""
         waiting = self._resigned.get(key)
         if waiting is not None and priority and not waiting.done():
-            waiting.set_result(None)
+            waiting.set_result(priority)
         return waiting is not None
 
     def stop(self) -> None:
@@ -291,7 +314,8 @@ class VrrpDriver:
             if replaced.done():
                 # This kernel has answered the successor's announcements, which misleads switches
                 # about a virtual MAC. The last advert of a master that yields makes it repeat them.
-                self._send(self.runtimes[key], LOWEST)
+                self._send(self.runtimes[key], farewell(replaced.result()))
+        self.execute(self.election.review(now), now)
         self._running = False
         self.close()
 
@@ -334,6 +358,8 @@ class VrrpDriver:
             self._tick_due = now + self._tick
             if late > self._tick and self._running:
                 self.apply(self._core.on_all(ev.LoopStalled(late), now), now)
+            if self.restraint.is_full:
+                self.restraint.measure(now)
             self._callbacks.on_tick(now)
         return now
 
@@ -345,7 +371,8 @@ class VrrpDriver:
 
     def _arm(self) -> None:
         """Set the timer; a timer that is set too early is kept, and set again when it fires."""
-        due = min(self._tick_due, self._core.wake_at(), self.planner.deadline())
+        due = min(self._core.wake_at(), self.planner.deadline(), self.election.wake_at)
+        due = min(due, self._tick_due)
         if self._timer is not None:
             if due >= self._armed:
                 return
@@ -358,7 +385,11 @@ class VrrpDriver:
         # The loop may call this slightly before the time that was set.
         self._seen = max(self._seen, min(self._armed, self._loop.time() + 0.001))
         with self.turn() as now:
+            # What the timers change is reviewed in the next turn, after the announcements.
+            reviews = self.election.wake_at <= now
             self.apply(self._core.on_timer(now), now)
+            if reviews:
+                self.execute(self.election.on_timer(now), now)
 
     def event(self, key: InstanceKey, event: ev.Event, now: float) -> None:
         """Apply *event* to an instance."""
@@ -373,6 +404,7 @@ class VrrpDriver:
         """Handle a new status of a tracked object."""
         with self.turn() as now:
             self.apply(self._core.on_status(track, status, now), now)
+            self.election.on_status(track)
 
     # -- packets
 
@@ -404,11 +436,12 @@ class VrrpDriver:
         """End the impairment of instances that can send adverts again."""
         with self.turn() as now:
             for key, runtime in self.runtimes.items():
-                if _MUTE not in self._core.instances[key].faults:
+                if MUTE not in self._core.instances[key].faults:
                     continue
                 if self.advert_sockets.can_send(runtime, time.time()):
                     runtime.mute = False
-                    self.event(key, ev.Healed(_MUTE), now)
+                    self.election.mute.discard(key)
+                    self.event(key, ev.Healed(MUTE), now)
 
     def _on_unannounced(self, key: InstanceKey, device: str, reason: str) -> None:
         runtime = self.runtimes.get(key)
@@ -451,6 +484,7 @@ class VrrpDriver:
             if verdict.kind is RejectKind.OTHER_CLUSTER:
                 until = now + SILENT_AFTER * packet.message.interval
                 runtime.other_cluster = OtherCluster(packet.source, verdict.detail, until)
+                self.execute(self.election.on_stranger(runtime.key, packet.source, now), now)
             if runtime.first(verdict.kind):
                 self.emit(vrrp_events.VrrpAdvertRejected(
                     runtime.name, str(runtime.key), verdict.kind.value, verdict.detail,
@@ -475,9 +509,7 @@ class VrrpDriver:
             or not before.addresses == accepted.advert.addresses == runtime.config.spec.addresses
         ):
             self._callbacks.on_other_addresses(runtime)
-        if runtime.cut_off and accepted.advert.priority and self.state(runtime.key) is State.MASTER:
-            # The other master gets no adverts from here and will never yield, so this one must.
-            self.event(runtime.key, ev.Faulted(_MUTE), now)
+        self.execute(self.election.on_advert(runtime.key, accepted.advert.priority), now)
         self._pass_on(runtime.key, accepted, now)
 
     def _pass_on(self, key: InstanceKey, accepted: Accepted, now: float) -> None:
@@ -522,6 +554,27 @@ class VrrpDriver:
 
     # -- effects
 
+    def execute(self, effects: Iterable[out.Effect], now: float) -> None:
+        """Apply the *effects* of the election."""
+        for effect in effects:
+            match effect:
+                case Apply(key, event):
+                    # An earlier effect may have read the sockets, and so moved the time on.
+                    self.event(key, event, max(now, self._seen))
+                case out.SendMessage(key, message):
+                    self.send_to_peers(key, message)
+                case out.NeedServices():
+                    self.on_need_services()
+                case out.ProbeAddress(key):
+                    self.restraint.probe(self.runtimes[key])
+                case out.Waits(key, reason):
+                    self.emit(vrrp_events.VrrpTakeoverWaits(self.runtimes[key].name, reason))
+                case out.WaitExpired(key, lacking):
+                    waited = format_duration(CATCH_UP_TIMEOUT)
+                    self.emit(vrrp_events.VrrpWaitExpired(self.runtimes[key].name, lacking, waited))
+                case _:
+                    assert_never(effect)
+
     def apply(self, effects: Effects, now: float) -> None:
         """Apply *effects* in their order; then return the results to the state machines."""
         held: dict[InstanceKey, Fault | None] = {}
@@ -560,14 +613,15 @@ class VrrpDriver:
         This kernel has answered its first announcements, so switches send those MACs to this port.
         """
         changes = [effect for effect in effects if isinstance(effect, fx.StateChanged)]
-        if not any(change.cause in _YIELDED for change in changes):
+        successors = [change.peer_priority for change in changes if change.cause in _YIELDED]
+        if not successors:
             return
         sent = {effect.key for effect in effects if isinstance(effect, fx.SendAdvert)}
         for change in changes:
             runtime = self.runtimes[change.key]
             wanted = runtime.config.vmac and (self.heartbeats or runtime.handover)
             if wanted and change.old is State.MASTER and change.key not in sent:
-                self._send(runtime, LOWEST)
+                self._send(runtime, farewell(min(successors)))
 
     def _answer(self, held: dict[InstanceKey, Fault | None], now: float) -> None:
         """Report to the state machines whether the kernel installed everything they requested."""
@@ -606,14 +660,13 @@ class VrrpDriver:
 
     def _restrain(self, due: list[InstanceKey], now: float) -> None:
         """Postpone the take-overs that must wait; the others begin when the timers next run."""
-        for key in due:
-            instance = self._core.instances[key]
-            is_due = instance.deadline() <= now and not instance.installing
-            if is_due and instance.state is State.BACKUP:
-                for_links = self.heartbeats.postpone(instance, now) if self.heartbeats else None
-                until = self.restraint.postpone(self.runtimes[key], instance, now, for_links)
-                if until is not None:
-                    self.event(key, ev.Postponed(until), now)
+        backups = [key for key in due if self.state(key) is State.BACKUP]
+        if backups:
+            self.restraint.measure(now)
+            self.execute(self.election.review(now), now)
+        for key in backups:
+            answered = self.restraint.is_answered(self.runtimes[key])
+            self.execute(self.election.on_due(key, now, answered=answered), now)
 
     def _read_sockets(self, now: float) -> None:
         self._seen = now
@@ -628,8 +681,9 @@ class VrrpDriver:
             self._callbacks.on_group(effect)
             return
         runtime = self.runtimes[effect.key]
+        self.election.on_effect(effect, now)
         if isinstance(effect, fx.StateChanged):
-            runtime.transition(effect, now)
+            runtime.transition(effect)
             if self._core.tape is not None:
                 self._core.tape.changed(effect, now)
         event = event_of(effect, runtime, self.state(effect.key), now)
@@ -657,7 +711,9 @@ class VrrpDriver:
             if priority and not runtime.mute:
                 runtime.mute = True
                 self.emit(vrrp_events.VrrpSendFailed(runtime.name, error.message, error.hint))
+            (self.election.mute.add if runtime.cut_off else self.election.mute.discard)(runtime.key)
             return
+        self.election.mute.discard(runtime.key)
         runtime.mute, runtime.sent = False, self._seen
         runtime.counters.sent += 1
         if not priority:

@@ -1,7 +1,7 @@
 """The data of one instance outside its state machine: packets, peers and counters."""
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from collections.abc import Set as AbstractSet
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, final
@@ -10,7 +10,6 @@ from msgspec import Struct, field
 
 from lvskeeper.core.vrrp.announce import Place
 from lvskeeper.core.vrrp.machine.effects import StateChanged
-from lvskeeper.core.vrrp.machine.restraint import Restraint
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
@@ -97,34 +96,6 @@ class Counters(Struct):
 
 
 @final
-class History(Struct):
-    """What happened before the present state, in monotonic seconds."""
-
-    up_since: float | None = None
-    """When the instance left INIT or FAULT."""
-    recovered_at: float = -inf
-    """When it last left FAULT."""
-    last_sender: Address = NO_ADDRESS
-    highest_priority: int = 0
-    """The highest priority of the last sender since the last transition."""
-
-    def on_advert(self, source: Address, priority: int) -> None:
-        """Note an accepted advert."""
-        if source != self.last_sender or priority > self.highest_priority:
-            self.last_sender, self.highest_priority = source, priority
-
-    def on_change(self, change: StateChanged, now: float) -> None:
-        """Note a transition."""
-        self.highest_priority = 0
-        if change.old is State.FAULT:
-            self.recovered_at = now
-        if change.new in {State.INIT, State.FAULT}:
-            self.up_since = None
-        elif self.up_since is None:
-            self.up_since = now
-
-
-@final
 class SocketKey(NamedTuple):
     """An interface (empty for unicast on any interface) and an address family."""
 
@@ -161,9 +132,11 @@ class InstanceRuntime:
         self.other_cluster: OtherCluster | None = None
         self.own_addresses: AbstractSet[Address] = frozenset()
         """Addresses besides the current ones that identify an advert as coming from a peer."""
+        self.known_peers: Collection[Address] = ()
+        """Routers that have shown otherwise that they are peers."""
         self.last_advert: Advert | None = None
         """The last accepted advert."""
-        self.last_advert_at = -inf
+        self.last_advert_at, self.last_sender = -inf, NO_ADDRESS
         self.awaited: frozenset[Address] = frozenset()
         """Configured addresses that another director still has, in another instance."""
         self.kept: tuple[HeldAddress, ...] = ()
@@ -173,8 +146,6 @@ class InstanceRuntime:
         self.handover: Order | None = None
         self.impairments = "none"
         """As last reported."""
-        self.history: Final = History()
-        self.restraint: Final = Restraint()
         self.sequence = 0
         """The highest sequence number of an authentication header, received or sent; the next
         advert uses the number after it.
@@ -309,7 +280,7 @@ class InstanceRuntime:
             guard=self._replay_guard,
         )
         if isinstance(verdict, Accepted):
-            if verdict.notes and verdict.source not in self.peers:
+            if verdict.notes and verdict.source not in {*self.peers, *self.known_peers}:
                 own = {*self.own_addresses, *(held.address for held in self.config.addresses)}
                 if (stranger := other_cluster(verdict, self.config.rules, own)) is not None:
                     return stranger
@@ -323,7 +294,7 @@ class InstanceRuntime:
     def note_advert(self, advert: Advert, source: Address, now: float) -> None:
         """Remember an advert, or its copy in a heartbeat."""
         self.last_advert, self.last_advert_at = advert, now
-        self.history.on_advert(source, advert.priority)
+        self.last_sender = source
         self._repeating = None
 
     def note_peer(self, accepted: Accepted, now: float) -> None:
@@ -346,10 +317,9 @@ class InstanceRuntime:
         if usual and self._memo is not None and accepted is self._memo[1]:
             self._repeating = seen
 
-    def transition(self, change: StateChanged, now: float) -> None:
+    def transition(self, change: StateChanged) -> None:
         """Count a change of state, and allow known problems to be reported again."""
         self.change, self._repeating = change, None
-        self.history.on_change(change, now)
         self.counters.became_master += change.new is State.MASTER
         self.counters.released_master += change.old is State.MASTER
         self.reported.clear()
@@ -360,7 +330,7 @@ class InstanceRuntime:
         advert = self.last_advert
         if advert is None or not advert.priority or now - self.last_advert_at > 2 * advert.interval:
             return None
-        return self.history.last_sender, advert.priority
+        return self.last_sender, advert.priority
 
     def first(self, kind: RejectKind | NoteKind) -> bool:
         """Return whether *kind* is new since the last transition, and mark it as reported."""

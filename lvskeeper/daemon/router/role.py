@@ -159,12 +159,7 @@ class RouterRole:
             self._tasks = tasks
             background = [
                 tasks.create_task(work)
-                for work in (
-                    self._beat(),
-                    self._upkeep(),
-                    self._vip_firewall.maintain(),
-                    self._handover.return_roles(),
-                )
+                for work in (self._beat(), self._upkeep(), self._vip_firewall.maintain())
             ]
             try:
                 stopped = await self._receive()
@@ -212,7 +207,8 @@ class RouterRole:
         """Handle a message that needs no waiting."""
         match message:
             case DirectorHeartbeat():
-                self._driver.restraint.director = message
+                with self._driver.turn():
+                    self._driver.restraint.on_director(message)
                 self._on_heartbeat()
             case ServiceStates(states):
                 self._service_tracking.on_states(states)
@@ -447,7 +443,6 @@ class RouterRole:
         if State.MASTER in {change.old, change.new}:
             self._claim_listener.follow_soon()
         self._address_moves.continue_soon()
-        self._handover.on_state(runtime, change)
         self._notifier.on_state(runtime, change, deleted=self._retiring)
 
     def on_group(self, change: fx.GroupChanged) -> None:

@@ -7,7 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.vrrp.machine.contention import Claim
+from lvskeeper.core.vrrp.explain import order_notes
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
@@ -132,10 +132,9 @@ def _view_instance(
 ) -> InstanceView:
     spec, state, change = instance.spec, instance.state, runtime.change
     master = instance.master if state is State.BACKUP else None
-    if state is State.BACKUP and runtime.handover and (living := runtime.living_master(now)):
-        master = Claim(*living, spec.interval, runtime.last_advert_at)  # even a weaker one
     contention, contention_for = _contention(runtime, instance, now)
     deadline, advertised = instance.deadline(), frozenset(spec.addresses)
+    up_since = driver.election.up_since(runtime.key)
     announced = [
         last for place in runtime.places if (last := driver.planner.last(runtime.key, place))
     ]
@@ -184,8 +183,10 @@ def _view_instance(
         impairments=named(instance.impairments),
         handover=runtime.handover and runtime.handover.view(now),
         moving=describe_moves(runtime),
-        restrained=runtime.restraint.reason(now) if state is State.BACKUP else "",
-        up_seconds=None if (up := runtime.history.up_since) is None else max(0.0, now - up),
+        restrained=driver.election.wait_of(runtime.key, now),
+        up_seconds=None if up_since is None else max(0.0, now - up_since),
+        lowered_by=tuple(str(term.id) for term in instance.verdict.losses),
+        order_notes=tuple(order_notes(instance)),
     )
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from math import inf
 from typing import Final, final
 
@@ -23,10 +24,15 @@ class TakeoverHold:
         self._emit = emit
         self._seconds = 0.0
         self._begun = -inf
+        self._thread: ThreadPoolExecutor | None = None
 
     def set_duration(self, seconds: float) -> None:
         """Set the length of a hold in *seconds*; 0 disables it."""
         self._seconds = seconds
+        if seconds and self._thread is None:
+            # Start the thread now: at a take-over, that would delay the addresses.
+            self._thread = ThreadPoolExecutor(1, "hold")
+            self._thread.submit(int)
 
     def begin(self, now: float) -> None:
         """Start a hold in a thread, so that it is active when the first packets arrive.
@@ -37,7 +43,7 @@ class TakeoverHold:
         if not self._seconds or now - self._begun < MIN_HOLD_INTERVAL:
             return
         self._begun = now
-        turned = asyncio.get_running_loop().run_in_executor(None, _turn_on, self._seconds)
+        turned = asyncio.get_running_loop().run_in_executor(self._thread, _turn_on, self._seconds)
         turned.add_done_callback(self._on_turned)
 
     def _on_turned(self, turned: asyncio.Future[None]) -> None:

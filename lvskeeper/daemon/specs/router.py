@@ -179,6 +179,8 @@ class WatchConfig(Struct, frozen=True):
     port: int
     peers: tuple[Address, ...]
     """Where heartbeats go by UDP: the other nodes, and the unicast peers."""
+    address: Address = NO_ADDRESS
+    """The address of this node."""
 
 
 @final

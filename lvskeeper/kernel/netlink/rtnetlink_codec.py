@@ -122,6 +122,8 @@ class Link(msgspec.Struct, frozen=True):
     group: int = 0
     bridge: int = 0
     """Index of the bridge of which it is a port."""
+    is_port: bool = False
+    """Whether it is a port of a bridge, a bond or the like, which gets all that arrives on it."""
 
 
 @final
@@ -225,6 +227,7 @@ def decode_link(data: bytes, start: int, end: int) -> Link | None:
         _number(found, IFLA_MASTER) if member_of == "vrf" else 0,
         _number(found, IFLA_GROUP),
         _number(found, IFLA_MASTER) if member_of == "bridge" else 0,
+        member_of not in {"", "vrf"},
     )
 
 

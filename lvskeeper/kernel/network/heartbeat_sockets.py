@@ -6,9 +6,11 @@ networks that only carry IP, as in clouds.
 
 import contextlib
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, final
 
+from lvskeeper.kernel.system import sockets as bpf
+from lvskeeper.kernel.system.sockets import Instruction, attach_filter
 from lvskeeper.units import Address, format_address, parse_address
 
 ETHERTYPE: Final = 0x88B5
@@ -55,6 +57,7 @@ class DatagramSocket:
     """UDP at *port*, for addresses of *size* bytes. Raises ``OSError``."""
 
     def __init__(self, size: int, port: int) -> None:
+        self._size: Final = size
         self._port: Final = port
         self._socket: Final = socket.socket(
             socket.AF_INET6 if size == 16 else socket.AF_INET, _KIND
@@ -70,6 +73,22 @@ class DatagramSocket:
     def fileno(self) -> int:
         """Return the file descriptor."""
         return self._socket.fileno()
+
+    def admit(self, peers: Iterable[Address], own: Address) -> None:
+        """Receive only from *peers*, or at the address *own*: clients reach the port at the VIPs.
+
+        The last four bytes of an address stand for it.
+        """
+        source, destination = bpf.ADDRESS_ENDS[self._size]
+        program: list[Instruction] = []
+        for offset, addresses in ((source, peers), (destination, filter(None, [own]))):
+            program.append((bpf.LOAD, 0, 0, offset))
+            for address in addresses:
+                program += (
+                    (bpf.EQUAL, 0, 1, int.from_bytes(address[-4:])),
+                    (bpf.RETURN, 0, 0, 0xFFFF),
+                )
+        attach_filter(self._socket, [*program, (bpf.RETURN, 0, 0, 0)])
 
     def send(self, data: bytes, peer: Address) -> None:
         """Send *data*. A failure is a lost heartbeat."""

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.network.interfaces import Interface
+from lvskeeper.kernel.system import sockets as bpf
 from lvskeeper.kernel.system.sockets import Instruction, attach_filter
 from lvskeeper.units import Address
 
@@ -32,9 +33,6 @@ _INT: Final = Struct("@i")
 _ANCILLARY_SPACE: Final = socket.CMSG_SPACE(_INT.size)
 _LOCAL: Final = 255
 """Hop limit of packets that no router has forwarded."""
-
-_LOAD, _AND, _EQUAL, _RETURN = 0x20, 0x54, 0x15, 0x06
-"""Instructions of classic BPF."""
 
 
 @final
@@ -62,7 +60,7 @@ class ClaimReceiver:
                 made = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM | kind, 0)
             self._socket: Final = made
             try:
-                attach_filter(made, [(_RETURN, 0, 0, 0)])
+                attach_filter(made, [(bpf.RETURN, 0, 0, 0)])
                 self._prepare(interface.name)
             except OSError:
                 made.close()
@@ -118,8 +116,13 @@ class ClaimReceiver:
 
 def pass_only_advertisements(icmp: socket.socket) -> None:
     """Let an ICMPv6 socket receive nothing but neighbour advertisements."""
+    pass_only_icmp6(icmp, _ADVERTISEMENT_TYPE)
+
+
+def pass_only_icmp6(icmp: socket.socket, kind: int) -> None:
+    """Let an ICMPv6 socket receive nothing but messages of the type *kind*."""
     blocked = [0xFFFFFFFF] * 8
-    blocked[_ADVERTISEMENT_TYPE // 32] -= 1 << _ADVERTISEMENT_TYPE % 32
+    blocked[kind // 32] -= 1 << kind % 32
     icmp.setsockopt(socket.IPPROTO_ICMPV6, _ICMP6_FILTER, _BLOCKED.pack(*blocked))
 
 
@@ -130,9 +133,9 @@ def _program(offset: int, addresses: Collection[Address]) -> Iterator[Instructio
     while len(ends) > MAX_NETWORKS:
         mask = mask << 8 & 0xFFFFFFFF
         ends = {end & mask for end in ends}
-    yield _LOAD, 0, 0, offset
-    yield _AND, 0, 0, mask
+    yield bpf.LOAD, 0, 0, offset
+    yield bpf.AND, 0, 0, mask
     for network in sorted(ends):
-        yield _EQUAL, 0, 1, network
-        yield _RETURN, 0, 0, 0xFFFF
-    yield _RETURN, 0, 0, 0
+        yield bpf.EQUAL, 0, 1, network
+        yield bpf.RETURN, 0, 0, 0xFFFF
+    yield bpf.RETURN, 0, 0, 0

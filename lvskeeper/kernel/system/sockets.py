@@ -13,6 +13,13 @@ SO_RCVBUFFORCE: Final = 33
 Instruction: TypeAlias = tuple[int, int, int, int]
 """Operation, jumps if true and if false, operand (``struct sock_filter``)."""
 
+LOAD, LOAD_BYTE, AND, EQUAL, JUMP, RETURN = 0x20, 0x30, 0x54, 0x15, 0x05, 0x06
+"""Operations of classic BPF."""
+PROTOCOL, NETWORK = 0xFFFFF000, 0xFFF00000
+"""Where it loads the packet's Ethernet type, and its IP header (``linux/filter.h``)."""
+ADDRESS_ENDS: Final = {4: (NETWORK + 12, NETWORK + 16), 16: (NETWORK + 20, NETWORK + 36)}
+"""By the size of an address, the last four bytes of the source and of the destination."""
+
 _UNSPECIFIED: Final = bytes(16)
 """A socket address of the family ``AF_UNSPEC``; see connect(2)."""
 _INSTRUCTION: Final = Struct("@HBBI")

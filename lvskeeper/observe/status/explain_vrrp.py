@@ -40,8 +40,9 @@ CURES: Final = {
     FaultKind.GROUP_IMPAIRED: "the other members of the sync group have no impairment",
     FaultKind.DIRECTOR: "the IPVS process responds; the supervisor restarts a stuck process",
     FaultKind.MAINTENANCE: "the maintenance ends",
-    FaultKind.SILENT_LINK: "the link has worked for a while, or no other director has a better one",
+    FaultKind.SILENT_LINK: "the link works, or no other director has a better one",
     FaultKind.UNUSABLE_LINK: "the link works, or no other director has a better one",
+    FaultKind.NO_IP: "its adverts or pings pass again, or no other director gets an answer either",
     FaultKind.HANDOVER: "an operator runs `lvskeeper handover --cancel`, or the machine reboots",
     FaultKind.MUTE: "the firewall lets IP protocol 112 out; the event vrrp_send_failed has the "
     "cause, and lvskeeper retries every second",
@@ -82,7 +83,7 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
         *([Reason(instance.moving)] if instance.moving else []),
         *(Reason(f"{track.name}: {track.decision}") for track in instance.tracks if track.decision),
         *_failed_scripts(instance),
-        *map(Reason, instance.link_notes),
+        *map(Reason, (*instance.order_notes, *instance.link_notes)),
         *(
             Reason(
                 f"BFD session {name} is DOWN; that is no failure, because the neighbour ended it"

@@ -203,7 +203,12 @@ def why_instance(instance: InstanceView) -> str:
     if instance.waits:
         return f"waits for the rest of sync group {instance.group}"
     usual = "healthy, and no other router is master" if instance.held else instance.cause
-    return f"priority {priority_text(instance)}" if instance.terms else usual
+    counted = {term.name for term in instance.terms}
+    failed = ", ".join(name for name in instance.lowered_by if name not in counted)
+    priority = f"priority {priority_text(instance)}" + f", because {failed} has failed" * bool(
+        failed
+    )
+    return priority if instance.terms or failed else usual
 
 
 def virtual_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:

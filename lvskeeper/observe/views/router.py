@@ -152,6 +152,10 @@ class InstanceView(Struct, frozen=True):
     """Whether its master is known to send adverts that do not arrive."""
     link_notes: tuple[str, ...] = ()
     """What ``watch_links`` knows of its links and peers, as sentences."""
+    order_notes: tuple[str, ...] = ()
+    """Where the order of the directors comes before their priorities, as sentences."""
+    lowered_by: tuple[str, ...] = ()
+    """The tracked objects whose failure costs it priority."""
 
 
 @final

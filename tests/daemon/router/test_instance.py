@@ -88,9 +88,7 @@ def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None
     assert reported[MAX_COMPLAINTS:] == [None] * MAX_COMPLAINTS
     assert len(runtime.insisted) == MAX_COMPLAINTS
 
-    runtime.transition(
-        fx.StateChanged(runtime.key, State.MASTER, State.BACKUP, Cause.STALLED, 100), 0.0
-    )
+    runtime.transition(fx.StateChanged(runtime.key, State.MASTER, State.BACKUP, Cause.STALLED, 100))
     assert report() == reported
 
 

@@ -1,6 +1,7 @@
 """Judges stories by their clients. `python -m sim.election.judge` plays the whole matrix."""
 
 import argparse
+import re
 import sys
 from collections import Counter
 from dataclasses import replace
@@ -60,15 +61,15 @@ MIXED = [
 ]
 
 
-def violations(setup, story):
-    """Yield what is wrong with *story*."""
-    own = play(setup, story)
+def violations(setup, story, own):
+    """Yield what is wrong with *own*, the outcome of *story*."""
     yield from _worse(setup, story, own)
     yield from _kept_back(setup, own)
     yield from _restless(setup, own)
     yield from _bad_handover(story, own)
     names = {step.partition("@")[0] for step in story.split()}
-    if setup.watch and names <= OF_LINKS and own.recovery == inf and _able(own):
+    can_test = not setup.cloud and all(machine.setup.watch for machine in own.site.machines)
+    if can_test and names <= OF_LINKS and own.recovery == inf and _able(own):
         yield "a silent link has no end"
 
 
@@ -126,23 +127,27 @@ def steps_of(setup):
     return [*steps, "only_services", "no_adverts"]
 
 
-def stories_of(setup, pairs):
-    """Return each single fault, and *pairs* of the pairs."""
-    steps = steps_of(setup)
+def stories_of(setup, pairs, seed=1):
+    """Return each single fault, and *pairs* of the pairs; the *seed* chooses which comes first."""
+    steps, chooser = steps_of(setup), Random(f"{setup} {seed}")
     singles = [step for step in steps if not step.startswith("repair")]
-    both = [f"{first} {second}" for first, second in product(singles, steps) if first != second]
-    return singles + Random(str(setup)).sample(both, min(pairs, len(both)))
+    both = [" ".join(chooser.sample(pair, 2)) for pair in combinations(singles, 2)]
+    both += (f"{step} repair@{step.partition('@')[2]}".rstrip("@") for step in singles)
+    return singles + chooser.sample(both, min(pairs, len(both)))
 
 
 def verdict(case):
     """Return each violation of *case*, with the limit in the manual that explains it, if any."""
-    return [(found, limit_of(*case, found)) for found in violations(*case)]
+    own = play(*case)
+    return [(found, limit_of(*case, own, found)) for found in violations(*case, own)]
 
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pairs", type=int, default=sys.maxsize, help="for each setup")
-    parser.add_argument("--only", default="", help="a word in the setup or in the story")
+    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--jobs", type=int, help="default: one for each processor")
+    parser.add_argument("--only", default="", help="a pattern for the setup and the story")
     parser.add_argument("--release", action="store_true", help=f"judge the rules of {RELEASE}")
     options = parser.parse_args()
     setups = SETUPS + MIXED
@@ -150,10 +155,14 @@ def main():
         setups = [
             replace(it, versions=(RELEASE,) * 3) for it in SETUPS if KEEPALIVED not in str(it)
         ]
-    cases = [(setup, story) for setup in setups for story in stories_of(setup, options.pairs)]
-    cases = [case for case in cases if options.only in f"{case[0]} {case[1]}"]
+    cases = [
+        (setup, story)
+        for setup in setups
+        for story in stories_of(setup, options.pairs, options.seed)
+    ]
+    cases = [case for case in cases if re.search(options.only, f"{case[0]} {case[1]}")]
     limits = Counter()
-    with Pool() as pool:
+    with Pool(options.jobs) as pool:
         for (setup, story), found in zip(cases, pool.imap(verdict, cases, 20), strict=True):
             limits.update(limit for _, limit in found)
             for violation in (violation for violation, limit in found if not limit):

@@ -2,6 +2,7 @@
 
 from collections import deque
 from contextvars import ContextVar
+from functools import cache
 from types import SimpleNamespace
 
 from sim.election.network import ADVERT, DATAGRAM, FRAME, FRONT, HOST, LINKS, OUT, PING, address
@@ -159,6 +160,7 @@ class RunFile(Socket):
         self.machine.saved = self._kind(kernel="", **fields)
 
 
+@cache
 def link_of(target):
     return next((link for link in LINKS if address(link, 0)[:3] == target[:3]), None)
 

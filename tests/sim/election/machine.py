@@ -116,7 +116,7 @@ class Daemon:
             codec.Link(index_of(name), name, True, port.carrier, machine.mac)
             for name, port in machine.ports.items()
         ]
-        links.append(codec.Link(len(LINKS) + 1, "port", True, True, machine.mac, bridge=1))
+        links.append(codec.Link(len(LINKS) + 1, "port", True, True, machine.mac))
         own = [codec.PresentAddress(index_of(k), it.address, 24) for k, it in machine.ports.items()]
         self._links.fill(links, own, self._loop.time())
 
@@ -158,7 +158,12 @@ class Daemon:
 
     def _report(self):
         machine, now = self.machine, self._loop.time()
-        self.driver.restraint.director = self.code.channel.DirectorHeartbeat(machine.shortage)
+        restraint, heartbeat = self.driver.restraint, self.code.channel.DirectorHeartbeat
+        with self.driver.turn():
+            if hasattr(restraint, "director"):
+                restraint.director = heartbeat(machine.shortage)
+            else:
+                restraint.on_director(heartbeat(machine.shortage))
         if machine.setup.weight == SERVICE:
             if self._changed is None or self._changed[0] is not machine.healthy:
                 self._changed = machine.healthy, now

@@ -5,6 +5,7 @@ to a director that works, and if the real server sends the replies to the same o
 """
 
 from dataclasses import dataclass, field
+from functools import cache
 
 from lvskeeper.units import parse_address
 
@@ -17,9 +18,11 @@ ALL_IP = frozenset({ADVERT, DATAGRAM, PING, SERVICE})
 GATEWAY, HOST, VIRTUAL = 254, 99, 100
 """The last numbers of their addresses. On the back link, the real server has that of the gateway.
 """
-DELAY = 0.0002
+DELAY, SPACING = 0.0002, 1e-8
+"""Seconds on the way, and between two packets: they keep their order."""
 
 
+@cache
 def address(link, number):
     return parse_address(f"{NETWORKS[link]}.{number}")
 
@@ -50,7 +53,7 @@ class Network:
 
     def __init__(self, loop, *, cloud=False, gateway=True, pings=True):
         self.loop, self.cloud, self.has_gateway, self.pings = loop, cloud, gateway, pings
-        self.machines = []
+        self.machines, self._arrival = [], 0.0
         self.gateway, self.host = (Port(FRONT, address(FRONT, it)) for it in (GATEWAY, HOST))
         self.server = Port(BACK, address(BACK, GATEWAY))
         self.neighbours = {it.address: it for it in (self.gateway, self.host, self.server)}
@@ -73,7 +76,8 @@ class Network:
             if machine is not sender and self.carries(
                 sender.ports[link], machine.ports[link], kind
             ):
-                self.loop.call_later(DELAY, deliver, machine)
+                self._arrival = max(self.loop.time() + DELAY, self._arrival + SPACING)
+                self.loop.call_at(self._arrival, deliver, machine)
 
     def answers(self, machine, link, target, kind):
         """Return whether *target* answers the ARP request or the ping of *machine*."""

@@ -81,11 +81,25 @@ class Site:
             machine.saved, machine.plain = None, machine.setup.weight != "service"
             machine.update(setup=machine.setup.plain, shortage="")
 
-    async def play(self, steps, *, plain):
-        clients = self.loop.create_task(self.clients())
+    async def start(self):
+        """Start the clients, and the directors in turn, so that the first is master."""
+        self._clients = self.loop.create_task(self.clients())
         for machine in self.machines:
             machine.start()
-            await self.loop.advance(START)
+            await self.run(START)
+
+    async def run(self, seconds, *steps):
+        """Take *steps*, and let *seconds* pass."""
+        for step in steps:
+            await self.take(step)
+        await self.loop.advance(seconds)
+
+    def takeovers(self, since=2 * START):
+        """Return when which director has become master."""
+        return sorted((at, it.name) for it in self.machines for at in it.takeovers if at >= since)
+
+    async def play(self, steps, *, plain):
+        await self.start()
         for step in steps[:-1]:
             await self.take(step)
             await self.loop.advance(SETTLE * (1 if step is steps[-2] else 2))
@@ -96,18 +110,23 @@ class Site:
         began, before = self.loop.time(), [machine.name for machine in self.holders]
         result = await self.take(steps[-1])
         await self.loop.advance(WATCHED)
-        clients.cancel()
         served = [(at - began, name) for at, name in self.served if at >= began]
-        takeovers = (at - began for it in self.machines for at in it.takeovers if at >= began)
-        return Outcome(before, result, served, sorted(takeovers), self)
+        return Outcome(
+            before, result, served, [at - began for at, _ in self.takeovers(began)], self
+        )
 
 
 def play(setup, story, *, plain=False):
     """Play *story*; with *plain*, the directors lose our additions before its last step."""
+    return simulate(setup, lambda site: site.play(story.split(), plain=plain))
+
+
+def simulate(setup, work):
+    """Return the result of the coroutine that *work* makes for a new site."""
 
     async def main():
         asyncio.get_running_loop().set_exception_handler(lambda _, found: errors.append(found))
-        return await Site(setup).play(story.split(), plain=plain)
+        return await work(Site(setup))
 
     errors, versions = [], setup.versions[: len(setup.priorities)]
     with contextlib.ExitStack() as stack:

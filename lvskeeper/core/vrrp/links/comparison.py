@@ -1,146 +1,138 @@
-"""Decides whether this director leaves the addresses of a unit to a peer, because of its links.
+"""Decides which differences between the links of two directors count in their order.
 
-Only a comparison takes addresses away: a peer must have passed its test after this director began
-to fail its own. The director is then impaired, and VRRP moves the addresses. It stays so for a
-while after the repair, and twice as long each time, so that a flapping link moves them only once.
+Directors notice the same failure at different times. So a difference counts only if the better
+director has passed its test after the other began to fail, in several comparisons in a row. A
+director that has lost waits for a while after the repair, and twice as long each time, so that a
+flapping link moves the addresses only once.
 """
 
 from collections.abc import Iterable, Sequence
 from math import inf
 from typing import Final, NamedTuple, final
 
-from lvskeeper.core.vrrp.links.heartbeat import Report
+from msgspec import Struct
+
 from lvskeeper.core.vrrp.links.link import Link
-from lvskeeper.core.vrrp.links.peers import Peer
+from lvskeeper.core.vrrp.links.peers import Peer, Reported
 from lvskeeper.core.vrrp.links.spec import CONFIRMATIONS
-from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.states import IMPAIRMENTS, Fault, FaultKind, State
+from lvskeeper.core.vrrp.order import Proof, Reach
 
 MIN_RETURN_DELAY: Final = 20.0
 MAX_RETURN_DELAY: Final = 640.0
 """Seconds for which a repaired link must work."""
 FLAP_TIMEOUT: Final = 120.0
 """Seconds after that delay, or as long again if it was longer, in which a failure doubles it."""
-ALL_LINKS: Final = "all"
-"""The name of the fault if a peer receives nothing from this director."""
-
-_OWN_KINDS: Final = frozenset(
-    {FaultKind.SILENT_LINK, FaultKind.UNUSABLE_LINK, FaultKind.GROUP, FaultKind.GROUP_IMPAIRED}
-)
-"""Faults that follow from the comparison, or repeat the fault of another member."""
-
-
-@final
-class Condition(NamedTuple):
-    """The state of a unit apart from its links; see :class:`Report`."""
-
-    master: bool
-    able: bool
-    impaired: bool
-
-    @classmethod
-    def of(cls, members: Sequence[Instance]) -> "Condition":
-        """Return the condition of the unit with *members*."""
-        able, impaired = True, False
-        for member in members:
-            able = able and member.state is not State.INIT
-            if member.state is State.FAULT:
-                kinds = {fault.kind for fault in member.blocking}
-                able = able and kinds <= _OWN_KINDS and not member.verdict.pending
-            impaired = impaired or any(fault.kind not in _OWN_KINDS for fault in member.impairments)
-        # A group is also in FAULT if the kernel refuses the addresses of all members.
-        stuck = all(
-            member.state is State.FAULT
-            and not any(fault.kind is FaultKind.UNUSABLE_LINK for fault in member.faults)
-            for member in members
-        )
-        return cls(members[0].state is State.MASTER, able and not stuck, impaired)
+PROOF_DELAY: Final = 0.45
+"""Seconds for which the results over IP must differ: two pings."""
 
 
 @final
 class Rival(NamedTuple):
-    """A peer that could have the addresses of a unit."""
+    """A peer that has the instances of a unit."""
 
     peer: Peer
-    report: Report
-    received: float
+    reported: Reported
 
     @property
-    def passed_at(self) -> float:
-        """When its links were last known to work, except the failed ones."""
-        return self.received - self.report.age
+    def vouches(self) -> bool:
+        """Whether the copies of its adverts count."""
+        return self.reported.detail is None or self.reported.detail.vouches
+
+
+@final
+class _Difference(Struct):
+    """How a peer differs from this director."""
+
+    direction: int = 0
+    """1 if its links are better, -1 if they are worse."""
+    since: float = inf
+    confirmations: int = 0
+    reach: Reach | None = None
+    """Its reach, if the difference counts."""
+    proof_differs_since: float = inf
+    proof: Proof | None = None
+
+
+def reach_of(links: Sequence[Link]) -> Reach:
+    """Return what *links* have lost."""
+    return Reach(sum(link.has_lost_gateway for link in links), sum(link.failed for link in links))
+
+
+def passed_at(links: Iterable[Link], now: float) -> float:
+    """Return when all of *links* were last known to work, except those without any answer."""
+    return min((link.passed_at for link in links if not link.any.failed), default=now)
 
 
 @final
 class Comparison:
-    """The decisions for one unit."""
+    """The differences for one unit."""
 
     def __init__(self) -> None:
-        self.fault: Fault | None = None
         self.returns_at = -inf
-        """When the fault ends, if all links work until then."""
-        self._lost = 0
-        """Comparisons that this director has lost in a row."""
+        """Until when this director waits, if all links work until then."""
         self._delay = MIN_RETURN_DELAY
+        self._differences: dict[int, _Difference] = {}
 
-    @property
-    def is_idle(self) -> bool:
-        """Whether nothing remains of an earlier failure."""
-        return self.fault is None and not self._lost
+    def is_idle(self, now: float) -> bool:
+        """Return whether nothing remains of an earlier failure."""
+        return not self._differences and now >= self.returns_at
+
+    def counted(self, node: int) -> tuple[Reach | None, Proof | None]:
+        """Return the reach and the proof of the peer *node*, as far as they differ and count."""
+        found = self._differences.get(node)
+        return (found.reach, found.proof) if found else (None, None)
 
     def decide(
-        self, instance: Instance, links: Iterable[Link], rivals: Sequence[Rival], now: float
+        self, links: Sequence[Link], proof: Proof | None, rivals: Iterable[Rival], now: float
     ) -> None:
-        """Update :attr:`fault`; *instance* is a member of the unit."""
-        failed = [link for link in links if link.failed]
-        name, better = self._better(instance, failed, rivals)
-        self._lost = self._lost + 1 if better else 0
-        if better and (self._lost >= CONFIRMATIONS or self.fault):
-            if self.fault is None:
+        """Compare again; *proof* is the result of this director's test over IP, if it has one."""
+        before, self._differences = self._differences, {}
+        for rival in rivals:
+            found = before.get(rival.peer.node) or _Difference()
+            _compare_links(found, links, rival.reported, now)
+            _compare_proofs(found, proof, rival.reported, now)
+            if found.direction or found.proof_differs_since != inf:
+                self._differences[rival.peer.node] = found
+        if any(
+            found.direction > 0 and found.reach is not None for found in self._differences.values()
+        ):
+            if now >= self.returns_at:
                 again = now - self.returns_at < max(FLAP_TIMEOUT, self._delay)
                 self._delay = min(2 * self._delay, MAX_RETURN_DELAY) if again else MIN_RETURN_DELAY
             self.returns_at = now + self._delay
-            # An impaired master would not yield to a peer that is impaired, too.
-            healthy = not all(rival.report.impaired for rival in better)
-            self.fault = Fault(FaultKind.SILENT_LINK if healthy else FaultKind.UNUSABLE_LINK, name)
-        elif self.fault is not None and not self._waits(instance, len(failed), rivals, now):
-            self.fault, self.returns_at = None, now
 
-    def _better(
-        self, instance: Instance, failed: Sequence[Link], rivals: Sequence[Rival]
-    ) -> tuple[str, list[Rival]]:
-        """Return the links that count against this director, and the peers that are better."""
-        if silent := [link for link in failed if link.up]:
-            since = max(link.unanswered_since for link in silent)
-            better = [
-                rival
-                for rival in rivals
-                if rival.report.failed < len(failed) and rival.passed_at > since
-            ]
-            if better:
-                return ", ".join(link.name for link in silent), better
-        return ALL_LINKS, [
-            rival
-            for rival in rivals
-            if rival.report.failed <= len(failed) and self._never_yields(rival, instance)
-        ]
+    def end_wait(self, now: float) -> None:
+        """End the wait after a repair, because this director is master."""
+        self.returns_at = min(self.returns_at, now)
 
-    def _never_yields(self, rival: Rival, instance: Instance) -> bool:
-        """Return whether *rival* is a second master that works, and receives nothing from here."""
-        peer = rival.peer
-        if not rival.report.master or min(rival.passed_at, rival.received) < (
-            peer.echoed + peer.timeout
-        ):
-            return False
-        both = instance.state is State.MASTER and rival.received > instance.since + peer.timeout
-        return both or self.fault is not None
 
-    def _waits(self, instance: Instance, failed: int, rivals: Sequence[Rival], now: float) -> bool:
-        """Return whether the impairment goes on after the repair: only beside a good master."""
-        return (
-            now < self.returns_at
-            and self.fault is not None
-            and self.fault.kind in IMPAIRMENTS
-            and instance.state is not State.MASTER
-            and any(rival.report.failed <= failed and not rival.report.impaired for rival in rivals)
-        )
+def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, now: float) -> None:
+    own = reach_of(links)
+    if theirs.detail is None:
+        # Its version knows no gateways, and counts a link that cannot be tested as failed.
+        lost = [link for link in links if link.any.failed]
+        other = own._replace(lost_links=own.lost_links + theirs.report.failed - len(lost))
+    else:
+        lost, other = [link for link in links if not link.is_whole], theirs.detail.condition.reach
+    direction = (other < own) - (other > own)
+    if direction != found.direction:
+        found.direction, found.since, found.confirmations = direction, now, 0
+    if direction > 0:
+        began = max((link.lost_since for link in lost if link.up), default=inf)
+        is_proven = theirs.passed_at > began
+    else:
+        is_proven = direction < 0 and passed_at(links, now) >= found.since
+    if is_proven:
+        found.confirmations += 1
+    elif found.confirmations < CONFIRMATIONS:
+        found.confirmations = 0
+    found.reach = other if found.confirmations >= CONFIRMATIONS else None
+
+
+def _compare_proofs(found: _Difference, own: Proof | None, theirs: Reported, now: float) -> None:
+    detail = theirs.detail
+    if own is None or detail is None or not detail.tested or detail.condition.proof is own:
+        found.proof_differs_since, found.proof = inf, None
+        return
+    found.proof_differs_since = min(found.proof_differs_since, now)
+    found.proof = detail.condition.proof if now - found.proof_differs_since >= PROOF_DELAY else None

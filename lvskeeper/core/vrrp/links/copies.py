@@ -48,11 +48,22 @@ class AdvertCopies:
         # A resignation may follow an advert at once, and be the first packet that the link loses.
         if recent and (copy.priority or last.resigns):
             return False
-        self._originals.pop(key, None)
+        self._originals[key] = last._replace(source=NO_ADDRESS)
         known = self._copies.get(key)
         since = known.since if known and now < known.until else now
         self._copies[key] = _Copies(node, since, now + SILENT_AFTER * copy.interval)
         return True
+
+    def lacking(self, now: float) -> list[InstanceKey]:
+        """Return the instances whose last advert was a copy."""
+        return [key for key, known in self._copies.items() if now <= known.until]
+
+    def revoke(self, key: InstanceKey, node: int) -> float | None:
+        """Forget the copies of *node*; if there were any, return when the last original came."""
+        if (known := self._copies.get(key)) is None or known.node != node:
+            return None
+        del self._copies[key]
+        return self._originals.get(key, _NONE).received
 
     def only_copies(self, key: InstanceKey, interval: float, now: float) -> int | None:
         """Return the director of which only copies have arrived for some advert intervals."""

@@ -11,18 +11,23 @@ from typing import Final, NamedTuple, final
 import msgspec
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.order import Condition
+
 MAGIC: Final = b"lvs1"
 SIGNATURE_SIZE: Final = 16
-MAX_REPORTED: Final = 100
+MAX_REPORTED: Final = 80
 """Instances in the reports of one heartbeat; a report itself counts as :data:`REPORT_SIZE`."""
-REPORT_SIZE: Final = 4
+REPORT_SIZE: Final = 6
 MAX_ADVERTS: Final = 16
 """Adverts in one heartbeat. With these limits it fits into the smallest MTU of IPv6."""
 
 
 @final
 class Report(NamedTuple):
-    """The state of instances that need the same links, and are in the same condition."""
+    """The state of instances that need the same links, and are in the same condition.
+
+    Versions without :class:`Detail` read only this, so it cannot get more fields.
+    """
 
     instances: tuple[int, ...]
     """The :attr:`~.InstanceSpec.number` of each."""
@@ -32,9 +37,34 @@ class Report(NamedTuple):
     impaired: bool
     """Whether they are impaired for another reason than a link."""
     failed: int
-    """How many of the links have failed their test."""
+    """On how many of the links nothing answers, also where nothing can be asked."""
     age: float
     """Seconds since all other links were last known to work."""
+
+
+@final
+class Detail(Struct, frozen=True, array_like=True):
+    """The rest of a :class:`Report`."""
+
+    places: tuple[int, ...]
+    """The :attr:`~.InstanceSpec.place` of each instance."""
+    condition: Condition
+    vouches: bool = True
+    """Whether it has evidence that it can serve, so that copies of its adverts may count."""
+    doubts: bool = False
+    """Whether adverts are missing, so that all directors must test whether they pass IP."""
+    tested: bool = False
+    """Whether that test has a result now."""
+    has_adverts: bool = False
+    """Whether it has ever received an original advert."""
+
+
+@final
+class Neighbours(NamedTuple):
+    """The machines on a link that a director knows."""
+
+    hosts: tuple[bytes, ...] = ()
+    gateways: tuple[bytes, ...] = ()
 
 
 @final
@@ -49,7 +79,7 @@ class CopiedAdvert(NamedTuple):
 
 @final
 class Heartbeat(Struct, frozen=True, array_like=True):
-    """One message. Its copies on several links differ in *echoes* and *neighbours*."""
+    """One message. Its copies on several links differ in what concerns the link."""
 
     node: int
     session: int
@@ -64,6 +94,15 @@ class Heartbeat(Struct, frozen=True, array_like=True):
     """Addresses on this link. A backup sees no traffic, so it knows few itself."""
     reports: tuple[Report, ...] = ()
     adverts: tuple[CopiedAdvert, ...] = ()
+    details: tuple[Detail, ...] = ()
+    """One for each of the *reports*."""
+    gateways: tuple[bytes, ...] = ()
+    network: int = 0
+    """Stands for the link, so that a heartbeat proves nothing on another one."""
+    datagrams: tuple[int, ...] = ()
+    """The sessions whose heartbeats arrive on this link as UDP."""
+    elsewhere: dict[str, Neighbours] = {}
+    """The neighbours on links that pass no heartbeats, by the names of the links."""
 
 
 _DECODER: Final = msgspec.msgpack.Decoder(Heartbeat)

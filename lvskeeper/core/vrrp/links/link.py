@@ -1,7 +1,8 @@
-"""Tests whether anything answers this director on one link.
+"""Tests whether anything answers this director on one link, and whether the gateway does.
 
-Only an answer proves both directions. While a peer echoes the heartbeats on the link, that is the
-answer. Otherwise the link's neighbours are probed, by ARP or neighbour discovery.
+Only an answer proves both directions. While all peers echo the heartbeats on the link, that is the
+answer: they are on the same side. Otherwise the link's neighbours are probed, by ARP or neighbour
+discovery. A link without any known neighbour cannot be tested, so it does not fail.
 """
 
 from collections.abc import Iterable
@@ -9,17 +10,42 @@ from itertools import chain, islice
 from math import inf
 from typing import Final, final
 
+from lvskeeper.core.vrrp.links.heartbeat import Neighbours
 from lvskeeper.core.vrrp.links.spec import MAX_INTERVAL
 from lvskeeper.units import Address
 
 MAX_NEIGHBOURS: Final = 8
 """Neighbours of a link that are remembered, and as many that the peers have named."""
+MAX_GATEWAYS: Final = 2
 QUICK_PROBES: Final = 8
 """Probes without a pause: at the beginning of a test, and after one without an answer."""
 LONE_PROBE_INTERVAL: Final = 2.0
 """Seconds between two probes without a peer, when no decision depends on them."""
 YOUNG_TIMEOUT: Final = 35.0
 """Seconds that a new link may delay a take-over. Spanning tree keeps a port closed for 30."""
+
+
+@final
+class Test:
+    """The probes to some neighbours, of which one must answer."""
+
+    def __init__(self, now: float, *, failed: bool = False) -> None:
+        self.failed = failed
+        self.answered = -inf
+        """When the last heartbeat or probe was sent that got an answer."""
+        self.unanswered = 0
+        self.unanswered_since = now
+        """When the first of the probes was sent that have no answer."""
+
+    def on_probe(self, now: float) -> None:
+        """Note a probe."""
+        if not self.unanswered:
+            self.unanswered_since = now
+        self.unanswered += 1
+
+    def on_proof(self, at: float) -> None:
+        """Note the answer to what was sent at the time *at*."""
+        self.answered, self.failed, self.unanswered = max(self.answered, at), False, 0
 
 
 @final
@@ -30,68 +56,125 @@ class Link:
         self.name: Final = name
         self.up: Final = up
         self.since: Final = now
-        self.neighbours: tuple[Address, ...] = ()
+        self.known = Neighbours()
         """The neighbours that this director knows, the most useful first."""
-        self.named: tuple[Address, ...] = ()
+        self.named = Neighbours()
         """The neighbours that a peer has named."""
+        self.any: Final = Test(now, failed=not up)
+        self.gateway: Final = Test(now)
         self.echoed = -inf
         """When the last heartbeat was sent that a peer has echoed on this link."""
-        self.answered = -inf
-        """When the last heartbeat or probe was sent that got an answer."""
         self.opened = -inf
-        """When the first answer came, if the link had failed before."""
+        """When the first answer came, if nothing had answered for a while."""
         self.has_adverts = False
-        self.failed = not up
-        self.unanswered_since = now
-        """When the first of the probes was sent that have no answer."""
-        self._probes = self._unanswered = 0
+        self.is_shared = False
+        """Whether there are peers, and all echo the heartbeats here."""
+        self._probes = 0
         self._probed = -inf
-        self._responder: tuple[Address, ...] = ()
+        self._responder: tuple[bytes, ...] = ()
 
-    def on_neighbours(self, found: Iterable[Address]) -> None:
+    @property
+    def gateways(self) -> tuple[Address, ...]:
+        """The gateways that any director knows."""
+        return _distinct(self.known.gateways, self.named.gateways)
+
+    @property
+    def neighbours(self) -> tuple[Address, ...]:
+        """All machines that can be probed."""
+        return _distinct(self.gateways, self.known.hosts, self.named.hosts)
+
+    @property
+    def failed(self) -> bool:
+        """Whether it is down, or none of its neighbours answers."""
+        return self.any.failed and (not self.up or bool(self.neighbours))
+
+    @property
+    def has_lost_gateway(self) -> bool:
+        """Whether it has a gateway, and does not reach it."""
+        return (self.gateway.failed or not self.up) and bool(self.gateways)
+
+    @property
+    def is_whole(self) -> bool:
+        """Whether it has lost nothing."""
+        return not (self.failed or self.has_lost_gateway)
+
+    @property
+    def lost_since(self) -> float:
+        """When the probes began that show the latest of its losses."""
+        failed = (test for test in (self.any, self.gateway) if test.failed)
+        return max((test.unanswered_since for test in failed), default=self.since)
+
+    @property
+    def passed_at(self) -> float:
+        """When all was last known to work that it has not lost."""
+        return (self.gateway if self.gateways and not self.gateway.failed else self.any).answered
+
+    def on_neighbours(self, found: Iterable[Address], gateways: Iterable[Address] = ()) -> None:
         """Learn neighbours. Earlier ones stay, because the kernel forgets them on a silent link."""
-        known = dict.fromkeys(chain(self._responder, found, self.neighbours))
-        self.neighbours = tuple(islice(known, MAX_NEIGHBOURS))
+        hosts = _distinct(self._responder, found, self.known.hosts)[:MAX_NEIGHBOURS]
+        # A default route may come and go with the virtual addresses.
+        self.known = Neighbours(hosts, tuple(gateways) or self.known.gateways)
+
+    def on_named(self, named: Neighbours) -> None:
+        """Learn the neighbours that a peer knows."""
+        self.named = Neighbours(
+            named.hosts[:MAX_NEIGHBOURS] or self.named.hosts, named.gateways[:MAX_GATEWAYS]
+        )
 
     def on_echo(self, sent: float, now: float) -> None:
         """Note that a peer has echoed the heartbeat of the time *sent*."""
-        if sent > max(self.echoed, self.since):
+        if max(self.echoed, self.since) < sent <= now:
             self.echoed, self._probes = sent, 0
             self._on_proof(sent, now)
 
     def on_answer(self, neighbour: Address, now: float) -> None:
         """Note that *neighbour* has answered; that counts only while a probe waits for it."""
-        if self._unanswered:
+        if self.gateway.unanswered and neighbour in self.gateways:
+            self.gateway.on_proof(self._probed)
+        if self.any.unanswered:
             self._responder = (neighbour,)
             self._on_proof(self._probed, now)
 
     def _on_proof(self, at: float, now: float) -> None:
-        if self.failed and self.answered == -inf:
+        if self.any.failed and self.any.answered == -inf:
             self.opened = now
-        self.answered = max(self.answered, at)
-        self.failed, self._unanswered = False, 0
+        self.any.on_proof(at)
 
-    def test(self, now: float, timeout: float, probes: int, *, alone: bool) -> tuple[Address, ...]:
+    def test(
+        self, now: float, timeout: float, probes: int, *, echoed: float | None
+    ) -> tuple[Address, ...]:
         """Return the neighbours to probe now; call it at each heartbeat.
 
-        An echo counts for *timeout* seconds, and the link fails with *probes* unanswered probes.
+        *echoed* is the oldest of the peers' last echoes, and ``None`` without peers. It counts for
+        *timeout* seconds, and a test fails with *probes* unanswered probes.
         """
-        if not self.up or now - self.echoed <= timeout:
+        self.is_shared = self.up and echoed is not None and now - echoed <= timeout
+        if self.is_shared and echoed is not None:
+            self.gateway.on_proof(echoed)
+        if self.is_shared or not self.up:
             return ()
-        self.failed = self._unanswered >= probes and now - self.since > timeout
-        pause = LONE_PROBE_INTERVAL if alone and not self.is_young(now) else MAX_INTERVAL
-        quick = self._probes < QUICK_PROBES or 0 < self._unanswered < QUICK_PROBES
+        tests = (self.any, self.gateway) if self.gateways else (self.any,)
+        for test in tests:
+            test.failed = test.unanswered >= probes and now - self.since > timeout
+        pause = LONE_PROBE_INTERVAL if echoed is None and not self.is_young(now) else MAX_INTERVAL
+        quick = self._probes < QUICK_PROBES or any(
+            0 < test.unanswered < QUICK_PROBES for test in tests
+        )
         if not quick and now - self._probed < 0.9 * pause:
             return ()
-        if not self._unanswered:
-            self.unanswered_since = now
         self._probed = now
         self._probes += 1
-        self._unanswered += 1
-        if self._unanswered == 1 and self._responder:
-            return self._responder
-        return tuple(dict.fromkeys((*self.neighbours, *self.named)))
+        for test in tests:
+            test.on_probe(now)
+        if self.any.unanswered == 1 and self._responder:
+            return _distinct(self.gateways, self._responder)
+        return self.neighbours
 
     def is_young(self, now: float) -> bool:
         """Return whether it has just come up, and its switch port may not forward yet."""
-        return self.up and self.answered == -inf and now - self.since < YOUNG_TIMEOUT
+        is_unproven = self.any.answered == -inf and not self.has_adverts
+        return self.up and is_unproven and now - self.since < YOUNG_TIMEOUT
+
+
+def _distinct(*groups: Iterable[bytes]) -> tuple[Address, ...]:
+    return tuple(map(Address, islice(dict.fromkeys(chain(*groups)), 3 * MAX_NEIGHBOURS)))

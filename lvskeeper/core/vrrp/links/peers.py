@@ -1,16 +1,20 @@
 """What the heartbeats of the other directors have said."""
 
 from collections.abc import Iterator
+from itertools import zip_longest
 from math import inf
 from typing import Final, NamedTuple, final
 
-from lvskeeper.core.vrrp.links.heartbeat import Heartbeat, Report
+from lvskeeper.core.vrrp.links.heartbeat import Detail, Heartbeat, Report
 from lvskeeper.core.vrrp.links.spec import MIN_INTERVAL, MISSED
+from lvskeeper.units import Address
 
 MAX_SESSIONS: Final = 256
 """Sessions that are remembered, so that their heartbeats cannot be replayed."""
 REPORT_TIMEOUTS: Final = 2
 """A report lasts this many timeouts of its peer; then a reload has removed its instance there."""
+FRESH_TIMEOUT: Final = 3.0
+"""Seconds for which an echo proves that a session is running now."""
 
 
 @final
@@ -20,6 +24,26 @@ class Arrival(NamedTuple):
     serial: int
     sent: float
     received: float
+
+
+@final
+class Reported(NamedTuple):
+    """What a peer has said of an instance, and when that arrived."""
+
+    report: Report
+    detail: Detail | None
+    """``None`` from a version that publishes no condition."""
+    received: float
+
+    @property
+    def state(self) -> object:
+        """All of it but the times."""
+        return self.report[1:-1], self.detail
+
+    @property
+    def passed_at(self) -> float:
+        """When its links were last known to work, except the failed ones."""
+        return self.received - self.report.age
 
 
 @final
@@ -36,7 +60,15 @@ class Peer:
         self.arrivals: Final[dict[str, Arrival]] = {}
         self.echoes: Final[dict[str, float]] = {}
         """By link, when the last heartbeat was sent that it has echoed there."""
-        self._reports: dict[int, tuple[Report, float]] = {}
+        self.datagrams: Final[dict[str, float]] = {}
+        """By link, when its last heartbeat arrived there as UDP."""
+        self.numbers: Final[dict[int, int]] = {}
+        """The numbers of its instances by their places."""
+        self.sources: Final[dict[int, Address]] = {}
+        """The source addresses of its adverts by the numbers of the instances."""
+        self.has_news = False
+        """Whether a report has changed since the reader last cleared this."""
+        self._reports: dict[int, Reported] = {}
         self._serial = self._content_serial = -1
 
     @property
@@ -53,10 +85,17 @@ class Peer:
         """Return whether its heartbeats arrive on any link."""
         return now - self.received <= self.timeout
 
-    def report(self, instance: int, now: float) -> tuple[Report, float] | None:
-        """Return its report on *instance*, and when that arrived."""
-        found = self._reports.get(instance)
-        return found if found and now - found[1] <= REPORT_TIMEOUTS * self.timeout else None
+    def is_fresh(self, now: float) -> bool:
+        """Return whether it has echoed a recent heartbeat, which no replay of old ones can do."""
+        return any(now - sent <= FRESH_TIMEOUT for sent in self.echoes.values())
+
+    def report(self, spec_number: int, place: int, now: float) -> Reported | None:
+        """Return its report on the instance with that number, or else on that at *place*."""
+        for number in (spec_number, self.numbers.get(place, spec_number)):
+            found = self._reports.get(number)
+            if found and now - found.received <= REPORT_TIMEOUTS * self.timeout:
+                return found
+        return None
 
     def on_heartbeat(self, link: str, heartbeat: Heartbeat, now: float) -> bool:
         """Note the arrival of *heartbeat*; return False if it has arrived on *link* before."""
@@ -70,13 +109,31 @@ class Peer:
             self._serial, self.received, self.interval = heartbeat.serial, now, heartbeat.interval
         return True
 
+    def has_gone_back(self, link: str, heartbeat: Heartbeat, echo: float | None) -> bool:
+        """Return whether a heartbeat has a used serial but a new *echo*, as after a VM's revert."""
+        last = self.arrivals.get(link)
+        if last is None or echo is None or heartbeat.serial >= last.serial:
+            return False
+        return echo > max(self.echoes.values(), default=inf)
+
     def take_content(self, heartbeat: Heartbeat, now: float) -> bool:
         """Note the reports in *heartbeat*; return whether it is the first copy with content."""
         if heartbeat.serial <= self._content_serial or not (heartbeat.reports or heartbeat.adverts):
             return False
         self._content_serial = heartbeat.serial
-        for report in heartbeat.reports:
-            self._reports.update(dict.fromkeys(report.instances, (report, now)))
+        for report, detail in zip_longest(heartbeat.reports, heartbeat.details):
+            if report is None:
+                break
+            reported = Reported(report, detail, now)
+            for number in report.instances:
+                known = self._reports.get(number)
+                self.has_news |= known is None or known.state != reported.state
+                self._reports[number] = reported
+            if detail is not None:
+                self.numbers.update(zip(detail.places, report.instances, strict=False))
+        for copy in heartbeat.adverts:
+            self.has_news |= self.sources.get(copy.instance) != copy.source
+            self.sources[copy.instance] = Address(copy.source)
         return True
 
 
@@ -88,17 +145,27 @@ class Peers:
         self._sessions: dict[int, Peer] = {}
         self.by_node: Final[dict[int, Peer]] = {}
 
-    def on_heartbeat(self, link: str, heartbeat: Heartbeat, now: float) -> Peer | None:
-        """Return the sender of *heartbeat*; ``None`` if it is a repetition."""
+    def on_heartbeat(
+        self, link: str, heartbeat: Heartbeat, echo: float | None, now: float
+    ) -> Peer | None:
+        """Return the sender of *heartbeat*; ``None`` if it is a repetition, or may be a replay.
+
+        *echo* is when this director sent the last heartbeat that the sender has received.
+        """
         peer = self._sessions.pop(heartbeat.session, None)
-        peer = peer or Peer(heartbeat.node, heartbeat.session, now)
+        if peer is None or peer.has_gone_back(link, heartbeat, echo):
+            peer = Peer(heartbeat.node, heartbeat.session, now)
         self._sessions[peer.session] = peer
         if len(self._sessions) > MAX_SESSIONS:
             del self._sessions[next(iter(self._sessions))]
         if not peer.on_heartbeat(link, heartbeat, now):
             return None
-        if peer.received >= self.by_node.get(peer.node, peer).received:
-            self.by_node[peer.node] = peer
+        if echo is not None:
+            peer.echoes[link] = echo
+        present = self.by_node.get(peer.node, peer)
+        if present is not peer and present.is_alive(now) and not peer.is_fresh(now):
+            return None
+        self.by_node[peer.node] = peer
         return peer
 
     def alive(self, now: float) -> Iterator[Peer]:

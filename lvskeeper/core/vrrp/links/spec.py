@@ -15,6 +15,8 @@ MISSED: Final = 3
 """Heartbeats that a link must lose before it is tested."""
 CONFIRMATIONS: Final = 2
 """Comparisons in a row that a director must lose. A link may return between two probes."""
+MAX_LAG: Final = 0.5
+"""Seconds by which a busy director may be late with the result of a test."""
 
 
 @final
@@ -42,9 +44,10 @@ class Timing(NamedTuple):
         return cls(min(interval, *bfd), 2) if bfd else cls(interval, 3)
 
     @property
-    def detection(self) -> float:
-        """The longest time in seconds from the failure of a link until its director is impaired."""
-        return (MISSED + self.probes + CONFIRMATIONS) * self.interval
+    def undecided(self) -> float:
+        """Seconds without a heartbeat on a link after which the tests have found no loser."""
+        detection = (MISSED + self.probes + CONFIRMATIONS) * self.interval
+        return detection + min(detection, MAX_LAG)
 
 
 @final
@@ -57,3 +60,5 @@ class WatchSpec(Struct, frozen=True):
     """The other directors by their numbers."""
     units: tuple[Unit, ...]
     timing: Timing
+    serving: tuple[str, ...] = ()
+    """The links that have virtual addresses."""

@@ -1,48 +1,36 @@
 """The logic of ``watch_links`` for one director, without input and output.
 
-The router process uses it like this::
-
-    apply(watch.on_timer(router, links, now))          # at each heartbeat interval
-    apply(watch.on_sent(adverts, now))                 # the router has sent adverts
-    watch.on_advert(key, source, priority, now)        # the router has received one
-    apply(watch.on_heartbeat(link, heartbeat, now))
-    watch.on_answer(link, neighbour, now)
-    watch.postpone(instance, now)                      # a take-over is due
+It gathers the evidence for the :class:`~lvskeeper.core.election.election.Election`, which calls
+:meth:`LinkWatch.test` and :meth:`LinkWatch.report` at each heartbeat. The router process calls the
+methods for what arrives and what it has sent.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import count
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import inf
 from typing import Final, NamedTuple, TypeAlias, final
 
-from lvskeeper.core.vrrp.links import heartbeat as wire
-from lvskeeper.core.vrrp.links.comparison import Comparison, Condition, Rival
+from lvskeeper.core.vrrp.links.comparison import Rival
 from lvskeeper.core.vrrp.links.copies import AdvertCopies
-from lvskeeper.core.vrrp.links.heartbeat import CopiedAdvert, Heartbeat, Report
-from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS, Link
-from lvskeeper.core.vrrp.links.peers import Peers
-from lvskeeper.core.vrrp.links.spec import MAX_INTERVAL, MIN_INTERVAL, MISSED, Unit, WatchSpec
+from lvskeeper.core.vrrp.links.evidence import Evidence, Situation, unanswered
+from lvskeeper.core.vrrp.links.heartbeat import CopiedAdvert, Heartbeat, Neighbours
+from lvskeeper.core.vrrp.links.ip_test import ANSWER_TIMEOUT, IpSigns
+from lvskeeper.core.vrrp.links.link import Link
+from lvskeeper.core.vrrp.links.peers import Peer, Peers
+from lvskeeper.core.vrrp.links.sender import OTHER_WAYS, Send, Sender
+from lvskeeper.core.vrrp.links.spec import MISSED, Unit, WatchSpec
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.machine.restraint import FIRST_ADVERT, Wait
-from lvskeeper.core.vrrp.machine.router import Router
+from lvskeeper.core.vrrp.machine.router import Apply, Router
+from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT
+from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.spec import InstanceSpec
-from lvskeeper.core.vrrp.states import Cause, Fault
+from lvskeeper.core.vrrp.states import Cause, Occasion, State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import Address
 
-OTHER_WAYS: Final = ""
-"""Stands for all ways to the peers that are no link of an instance. They are not tested."""
-MAX_CARRIERS: Final = 3
-"""Links that carry the reports and adverts. With hundreds of VLANs, the others only get echoes."""
-
-
-@final
-class Send(NamedTuple):
-    """Send *heartbeat* over *link*."""
-
-    link: str
-    heartbeat: Heartbeat
+SURVEY_INTERVAL: Final = 2.0
+"""Seconds between two comparisons of all units while nothing changes."""
 
 
 @final
@@ -54,11 +42,11 @@ class Probe(NamedTuple):
 
 
 @final
-class Apply(NamedTuple):
-    """Give *event* to the instance *key*."""
+class Ping(NamedTuple):
+    """Send an ICMP echo request to *neighbours* on *link*."""
 
-    key: InstanceKey
-    event: ev.Faulted | ev.Healed
+    link: str
+    neighbours: tuple[Address, ...]
 
 
 @final
@@ -70,40 +58,49 @@ class Deliver(NamedTuple):
     source: Address
 
 
-Effect: TypeAlias = Send | Probe | Apply | Deliver
+Effect: TypeAlias = Send | Probe | Ping | Apply | Deliver
 
 
 @final
 class LinkWatch:
-    """The links of this director, its peers, and the decisions that follow from both."""
+    """The links of this director, its peers, and the evidence that follows from both."""
 
     def __init__(self, spec: WatchSpec, instances: Iterable[InstanceSpec], session: int) -> None:
-        self._session: Final = session
-        self._serials: Final = count()
         self.links: dict[str, Link] = {}
         self.peers: Final = Peers()
         self.copies: Final = AdvertCopies()
-        self.comparisons: dict[Unit, Comparison] = {}
-        self.faults: dict[InstanceKey, Fault] = {}
-        """The faults that instances have because of their links."""
-        self._turn = 0
+        self.evidence: dict[InstanceKey, Evidence] = {}
+        """The members of a sync group share theirs."""
+        self.changed: set[InstanceKey] = set()
+        """The instances with new evidence; the reader clears it."""
+        self.tapped: set[str] = set()
+        """The links on which the traffic of the virtual addresses must be watched."""
+        self._session: Final = session
+        self._sender: Final = Sender(session, self.peers)
+        self._signs: Final[defaultdict[str, IpSigns]] = defaultdict(IpSigns)
+        self._adverts: Final[dict[InstanceKey, tuple[int, bytes]]] = {}
+        """The priority and the source of the last advert of each instance."""
+        self._repairs: dict[str, float] = {}
+        """When to announce the addresses on each link that has failed; infinite until it works."""
         self.configure(spec, instances)
 
     def configure(self, spec: WatchSpec, instances: Iterable[InstanceSpec]) -> None:
         """Continue with another configuration."""
         self.spec = spec
         self._specs = {instance.key: instance for instance in instances}
-        self.numbers = {key: instance.number for key, instance in self._specs.items()}
+        self._numbers = {key: (found.number, found.place) for key, found in self._specs.items()}
         keys: dict[int, list[InstanceKey]] = {}
-        for key, number in self.numbers.items():
+        for key, (number, _) in self._numbers.items():
             keys.setdefault(number, []).append(key)
         # Instances that differ only in their interface cannot be found in a heartbeat.
         self._keys = {number: same[0] for number, same in keys.items() if len(same) == 1}
-        self.units = {key: unit for unit in spec.units for key in unit.members}
-        self.comparisons = {unit: self.comparisons.get(unit) or Comparison() for unit in spec.units}
-        self._conditions: dict[Unit, Condition] = {}
-        self._alike: dict[tuple[tuple[str, ...], Condition], tuple[int, ...]] = {}
+        known = {evidence.unit: evidence for evidence in self.evidence.values()}
+        self._units = [known.get(unit) or Evidence(unit) for unit in spec.units]
+        self.evidence = {key: found for found in self._units for key in found.unit.members}
+        self._sender.configure(spec, self._numbers)
+        self._seen: object = None
         self._surveyed = -inf
+        self._states: dict[Unit, object] = {}
 
     # -- inputs
 
@@ -118,61 +115,98 @@ class LinkWatch:
         if (link := self.links.get(name)) is not None:
             link.on_answer(neighbour, now)
 
-    def on_heartbeat(self, name: str, heartbeat: Heartbeat, now: float) -> list[Effect]:
+    def on_ping_answer(self, name: str, neighbour: Address, now: float) -> None:
+        """Note an answer to a ping."""
+        signs = self._signs[name]
+        signs.answered, signs.responder = now, signs.responder or (neighbour,)
+
+    def on_peer_answer(self, key: InstanceKey, now: float) -> None:
+        """Note a peer's answer to a question of the instance *key*."""
+        if (found := self.evidence.get(key)) is not None and found.ip_test is not None:
+            found.ip_test.on_peer_answer(key.interface, now)
+
+    def on_traffic(self, name: str, now: float, *, arrived: bool, left: bool) -> None:
+        """Note whether packets of virtual addresses have arrived and left on the link *name*."""
+        self._signs[name].on_traffic(now, arrived=arrived, left=left)
+
+    def on_heartbeat(
+        self, name: str, heartbeat: Heartbeat, now: float, *, datagram: bool = False
+    ) -> list[Effect]:
         """Handle a signed heartbeat that has arrived on the link *name*."""
-        link = self.links.get(name)
-        way = name if link else OTHER_WAYS
         if heartbeat.node not in self.spec.names:
             return []
-        if (peer := self.peers.on_heartbeat(way, heartbeat, now)) is None:
+        link = self.links.get(name) if self._sender.is_for(name, heartbeat) else None
+        way, echo = name if link else OTHER_WAYS, heartbeat.echoes.get(self._session)
+        echo = echo if echo is not None and echo <= now else None
+        peer = self.peers.on_heartbeat(way, heartbeat, echo, now)
+        if datagram and link is not None:
+            self._on_datagram(name, heartbeat, now)
+        if peer is None:
             return []
-        if (echo := heartbeat.echoes.get(self._session)) is not None:
-            peer.echoes[way] = echo
-            if link is not None:
+        if link is not None:
+            if echo is not None:
                 link.on_echo(echo, now)
-        if link is not None and heartbeat.neighbours:
-            link.named = tuple(map(Address, heartbeat.neighbours[:MAX_NEIGHBOURS]))
-        if not peer.take_content(heartbeat, now):
+            if heartbeat.neighbours:
+                link.on_named(Neighbours(heartbeat.neighbours, heartbeat.gateways))
+        for other, named in heartbeat.elsewhere.items():
+            if other in self.links:
+                self.links[other].on_named(named)
+        if not (peer.take_content(heartbeat, now) and heartbeat.adverts and peer.is_fresh(now)):
             return []
         return [
             Deliver(key, self._advert(key, copy), Address(copy.source))
             for copy in heartbeat.adverts
-            if (key := self._keys.get(copy.instance))
+            if (key := self._key_of(peer, copy.instance, now))
+            and not self._would_provoke(key, copy)
             and self.copies.is_news(key, peer.node, copy, now)
         ]
+
+    def _would_provoke(self, key: InstanceKey, copy: CopiedAdvert) -> bool:
+        """Return whether a master without evidence would answer *copy*, and draw the clients."""
+        own = self._adverts.get(key)
+        is_weaker = own is not None and (copy.priority, copy.source) < own
+        return is_weaker and self.evidence[key].is_master and not self.evidence[key].vouches
+
+    def _on_datagram(self, name: str, heartbeat: Heartbeat, now: float) -> None:
+        """Note a heartbeat over UDP; as a frame, the same one has usually arrived before."""
+        peer = self.peers.by_node.get(heartbeat.node)
+        last = peer.arrivals.get(name) if peer and peer.session == heartbeat.session else None
+        if peer is not None and last is not None and heartbeat.sent > last.sent - ANSWER_TIMEOUT:
+            peer.datagrams[name] = last.received
+            if self._session in heartbeat.datagrams and now - last.received < ANSWER_TIMEOUT:
+                self._signs[name].answered = now
+
+    def _key_of(self, peer: Peer, number: int, now: float) -> InstanceKey | None:
+        if (key := self._keys.get(number)) is not None:
+            return key
+        for key, (own, place) in self._numbers.items():
+            if peer.numbers.get(place) == number:
+                found = peer.report(own, place, now)
+                return key if found and number in found.report.instances else None
+        return None
 
     def _advert(self, key: InstanceKey, copy: CopiedAdvert) -> Advert:
         spec = self._specs[key]
         return Advert(spec.version, key.vrid, copy.priority, copy.interval, spec.addresses)
 
     def on_sent(
-        self, adverts: Iterable[tuple[InstanceKey, int, Address]], now: float
+        self,
+        adverts: Collection[tuple[InstanceKey, int, Address]],
+        mute: Collection[InstanceKey],
+        now: float,
     ) -> list[Send]:
-        """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
+        """Return the heartbeats with copies of *adverts*: their instance, priority and source.
+
+        The kernel has refused the adverts of the instances *mute*.
+        """
+        self._adverts.update((key, (priority, source)) for key, priority, source in adverts)
         copies = [
-            CopiedAdvert(self.numbers[key], priority, self._specs[key].interval, source)
+            CopiedAdvert(self._numbers[key][0], priority, self._specs[key].interval, source)
             for key, priority, source in adverts
-            if key in self._specs
+            if key in self.evidence
+            and (not priority or self.evidence[key].copies(mute=key in mute))
         ]
-        return [
-            send
-            for at in range(0, len(copies), wire.MAX_ADVERTS)
-            for send in self._send(now, adverts=tuple(copies[at : at + wire.MAX_ADVERTS]))
-        ]
-
-    def on_timer(self, router: Router, links: Mapping[str, bool], now: float) -> list[Effect]:
-        """Test, decide and send. *links* has the links that can be tested, and which are up."""
-        self.follow(links, now)
-        self._turn += 1
-        if now - self._surveyed > MAX_INTERVAL or self.spec.timing.interval >= MIN_INTERVAL:
-            self._survey(router, now)
-        return [*self._test(now), *self._decide(router, now), *self._send_reports(now)]
-
-    def leave(self, now: float) -> list[Send]:
-        """Return the last heartbeats of a director that stops."""
-        gone = Condition(master=False, able=False, impaired=False)
-        self._alike = {((), gone): tuple(self.numbers.values())}
-        return [*self._send_reports(now)]
+        return [*self._sender.copies(copies, self.links, now)]
 
     def follow(self, links: Mapping[str, bool], now: float) -> None:
         """Note which *links* exist and are up; a link that has changed is tested again."""
@@ -182,133 +216,131 @@ class LinkWatch:
             if link is None or link.up is not up:
                 link = Link(name, now, up=up)
                 if known is not None:
-                    link.neighbours, link.named = known.neighbours, known.named
+                    link.known, link.named = known.known, known.named
             self.links[name] = link
 
-    def _survey(self, router: Router, now: float) -> None:
-        """Read the conditions of the units; with ``fast_failover``, not at each heartbeat."""
-        self._surveyed = now
-        alike: dict[tuple[tuple[str, ...], Condition], list[int]] = {}
-        for unit in self.spec.units:
-            members = [router.instances[key] for key in unit.members]
-            condition = self._conditions[unit] = Condition.of(members)
-            alike.setdefault((unit.links, condition), []).extend(
-                self.numbers[key] for key in unit.members
-            )
-        self._alike = {same: tuple(numbers) for same, numbers in alike.items()}
+    # -- each heartbeat
 
-    def _test(self, now: float) -> Iterator[Probe]:
-        intervals = [peer.interval for peer in self.peers.alive(now)]
+    def test(self, router: Router, mute: Collection[InstanceKey], now: float) -> list[Effect]:
+        """Test and compare. *mute* are the instances whose adverts the kernel refuses."""
+        peers = [*self.peers.alive(now)]
+        effects: list[Effect] = [*self._probe(peers, now), *self._announce(now)]
+        lacking = set(self.copies.lacking(now))
+        seen = [peer.session for peer in peers], [link.has_adverts for link in self.links.values()]
+        has_news = seen != self._seen or any(peer.has_news for peer in peers)
+        self.changed.update(self.evidence if has_news else ())
+        # A report that a reload has removed on the peer only expires.
+        is_due = now - self._surveyed > SURVEY_INTERVAL
+        self._surveyed = now if is_due else self._surveyed
+        is_calm = not (has_news or is_due or mute or lacking) and all(
+            link.is_shared or (link.is_whole and not peers) for link in self.links.values()
+        )
+        self._seen, self.tapped = seen, set()
+        for peer in peers:
+            peer.has_news = False
+        for evidence in self._units:
+            if not (is_calm and evidence.is_idle(now)):
+                unit = evidence.unit
+                master = router.instances[unit.members[0]].state is State.MASTER
+                situation = Situation(
+                    self.links_of(unit.links),
+                    self._signs,
+                    self.rivals(min(unit.members, key=self._numbers.__getitem__), now),
+                    master,
+                    mute=master and any(key in mute for key in unit.members),
+                    only_copies=not lacking.isdisjoint(unit.members),
+                )
+                effects += self._decide(evidence, router, situation, now)
+        return effects
+
+    def _probe(self, peers: Collection[Peer], now: float) -> Iterator[Probe]:
         # An echo waits for the next heartbeat of the peer.
-        timeout = (MISSED - 0.5) * max([self.spec.timing.interval, *intervals])
-        for link in self.links.values():
-            if neighbours := link.test(now, timeout, self.spec.timing.probes, alone=not intervals):
-                yield Probe(link.name, neighbours)
+        timeout = (MISSED - 0.5) * max(
+            [self.spec.timing.interval, *(peer.interval for peer in peers)]
+        )
+        for name, link in self.links.items():
+            echoed = min((peer.echoes.get(name, -inf) for peer in peers), default=None)
+            if neighbours := link.test(now, timeout, self.spec.timing.probes, echoed=echoed):
+                yield Probe(name, neighbours)
 
-    # -- decisions
+    def _announce(self, now: float) -> Iterator[Apply]:
+        """Announce on a link that passes again, after the time in which a second master yields."""
+        for name, link in self.links.items():
+            if link.up and not link.is_whole:
+                self._repairs[name] = inf
+            elif (due := self._repairs.get(name)) is not None:
+                keys = [key for key, found in self.evidence.items() if name in found.unit.links]
+                if due == inf:
+                    longest = max((self._specs[key].interval for key in keys), default=0.0)
+                    self._repairs[name] = now + FIRST_ADVERT * longest
+                elif now >= due:
+                    del self._repairs[name]
+                    yield from (Apply(key, ev.AnnouncementDue(Occasion.LINK)) for key in keys)
+
+    def _decide(
+        self, evidence: Evidence, router: Router, situation: Situation, now: float
+    ) -> Iterator[Ping | Apply]:
+        unit, rivals = evidence.unit, situation.rivals
+        evidence.decide(self.spec, situation, now)
+        state = (
+            evidence.findings, evidence.vouches, evidence.doubts, evidence.has_adverts,
+            evidence.ip_test and evidence.ip_test.has_result,
+            {rival.peer.node: evidence.comparison.counted(rival.peer.node) for rival in rivals},
+        )  # fmt: skip
+        if state != self._states.get(unit):
+            self._states[unit] = state
+            self.changed.update(unit.members)
+        for link in evidence.tested_links:
+            if neighbours := self._signs[link.name].ping(link.neighbours, now):
+                yield Ping(link.name, neighbours)
+        self.tapped.update(evidence.tapped if situation.master else ())
+        for rival in (rival for rival in rivals if not rival.vouches):
+            for instance in (router.instances[key] for key in unit.members):
+                original = self.copies.revoke(instance.key, rival.peer.node)
+                if original is not None and instance.state is State.BACKUP:
+                    at = max(original, instance.since) + instance.master_down
+                    yield Apply(instance.key, ev.Advanced(at))
+
+    def report(self, own: Mapping[InstanceKey, Condition] | None, now: float) -> list[Send]:
+        """Return the heartbeats, with the *own* conditions; ``None`` if none has changed."""
+        if own is not None:
+            self._sender.publish(own, self.evidence)
+        return [*self._sender.reports(self.links, now)]
+
+    # -- what the election asks
 
     def links_of(self, names: Iterable[str]) -> list[Link]:
         """Return the links among *names* that can be tested."""
         return [self.links[name] for name in names if name in self.links]
 
-    def rivals(self, unit: Unit, now: float) -> list[Rival]:
-        """Return the peers that could have the addresses of *unit*."""
-        number = min(self.numbers[key] for key in unit.members)
-        found = ((peer, peer.report(number, now)) for peer in self.peers.alive(now))
-        return [Rival(peer, *report) for peer, report in found if report and report[0].able]
+    def rivals(self, key: InstanceKey, now: float) -> list[Rival]:
+        """Return the peers that have the instance *key*."""
+        found = ((peer, peer.report(*self._numbers[key], now)) for peer in self.peers.alive(now))
+        return [Rival(peer, reported) for peer, reported in found if reported]
 
-    def _decide(self, router: Router, now: float) -> Iterator[Apply]:
-        suspicious = any(link.failed for link in self.links.values()) or any(
-            peer.received - peer.echoed > peer.timeout for peer in self.peers.alive(now)
-        )
-        before, self.faults = self.faults, {}
-        for unit, comparison in self.comparisons.items():
-            if suspicious or not comparison.is_idle:
-                key = unit.members[0]  # its sync group passes the fault on
-                rivals = self.rivals(unit, now) if self._conditions[unit].able else []
-                comparison.decide(router.instances[key], self.links_of(unit.links), rivals, now)
-                if comparison.fault is not None:
-                    self.faults[key] = comparison.fault
-        for key, fault in self.faults.items():
-            if fault not in router.instances[key].faults:
-                yield Apply(key, ev.Faulted(fault))
-        for key, fault in before.items():
-            if self.faults.get(key) != fault and key in router.instances:
-                yield Apply(key, ev.Healed(fault))
+    def conditions(
+        self, key: InstanceKey, answers: Mapping[Address, Condition], now: float
+    ) -> Iterator[Condition]:
+        """Yield the conditions of the peers; it may need their *answers* to questions."""
+        for rival in self.rivals(key, now):
+            peer = rival.peer
+            source = peer.sources.get(self._numbers[key][0]) or Address(b"%d" % peer.node)
+            yield self.evidence[key].condition_of(rival, source, answers.get(source))
 
-    def postpone(self, instance: Instance, now: float) -> Wait | None:
-        """Return how long the take-over of *instance*, which is due, must wait for its links."""
-        unit, own = self.units[instance.key], self.links.get(instance.key.interface)
-        masters = [rival.peer for rival in self.rivals(unit, now) if rival.report.master]
-        if own is not None and instance.due_cause is Cause.NO_BFD:
-            for peer in masters:
-                # Its heartbeats go on, except on this link: the test must show whose end it is.
-                until, last = peer.received + MISSED * peer.interval, peer.arrivals.get(own.name)
-                if until > now and (last is None or now - last.received > MISSED * peer.interval):
-                    return Wait(until)
-        for link in self.links_of(unit.links if masters else [instance.key.interface]):
-            if link.has_adverts:
-                continue
-            if link.is_young(now) and (masters or self._can_test(link)):
-                reason = f"nothing has answered on {link.name} since it came up" * link.failed
-                return Wait(now + self.spec.timing.interval, reason)
-            if now < (until := link.opened + FIRST_ADVERT * instance.spec.interval):
-                return Wait(until)
-        return None
-
-    def _can_test(self, link: Link) -> bool:
-        """Return False if *link* has no known neighbour, and another shows that no peer runs."""
-        works = any(other.answered > -inf for other in self.links.values())
-        return bool(link.neighbours or link.named) or not works
-
-    # -- heartbeats
-
-    def _send_reports(self, now: float) -> Iterator[Send]:
-        for part, reports in enumerate(self._reports(now)):
-            yield from self._send(now, reports=reports, everywhere=not part)
-
-    def _reports(self, now: float) -> Iterator[tuple[Report, ...]]:
-        """Yield the reports on all units, in parts that fit into a heartbeat; at least one."""
-        part: list[Report] = []
-        size, step = 0, wire.MAX_REPORTED - wire.REPORT_SIZE
-        for (names, condition), numbers in self._alike.items():
-            links = self.links_of(names)
-            working = [link.answered for link in links if not link.failed]
-            age = now - min(working, default=now)
-            for at in range(0, len(numbers), step):
-                report = Report(numbers[at : at + step], *condition, len(links) - len(working), age)
-                if (size := size + len(report.instances) + wire.REPORT_SIZE) > wire.MAX_REPORTED:
-                    yield tuple(part)
-                    part, size = [], len(report.instances) + wire.REPORT_SIZE
-                part.append(report)
-        yield tuple(part)
-
-    def _send(
-        self,
-        now: float,
-        *,
-        reports: tuple[Report, ...] = (),
-        adverts: tuple[CopiedAdvert, ...] = (),
-        everywhere: bool = False,
-    ) -> Iterator[Send]:
-        """Yield one heartbeat for the carriers; with *everywhere*, an empty one for the others."""
-        spec, peers = self.spec, [*self.peers.alive(now)]
-        head = spec.node, self._session, next(self._serials), now, spec.timing.interval
-        up = [link for link in self.links.values() if link.up]
-        carriers = {OTHER_WAYS: None, **{link.name: link for link in self._carriers(up, now)}}
-        ways = {**carriers, **{link.name: link for link in up}} if everywhere else carriers
-        for name, link in ways.items():
-            echoes = {
-                peer.session: last.sent for peer in peers if (last := peer.arrivals.get(name))
-            }
-            neighbours = link.neighbours if link and everywhere else ()
-            content = (reports, adverts) if name in carriers else ((), ())
-            yield Send(name, Heartbeat(*head, echoes, neighbours, *content))
-
-    def _carriers(self, up: Sequence[Link], now: float) -> Sequence[Link]:
-        """Return the links that work; if they are too few, the others take turns."""
-        if len(up) <= MAX_CARRIERS:
-            return up
-        working = [link for link in up if now - link.echoed <= (MISSED + 1) * MAX_INTERVAL]
-        start = self._turn % len(up)
-        return [*dict.fromkeys((*working, *up[start:], *up))][:MAX_CARRIERS]
+    def postpone(self, instance: Instance, now: float) -> tuple[float, str] | None:
+        """Return until when, and why, the take-over of *instance* must wait for its links."""
+        own = self.links.get(instance.key.interface)
+        if own is None or (evidence := self.evidence.get(instance.key)) is None:
+            return None
+        for rival in self.rivals(instance.key, now) if instance.due_cause is Cause.NO_BFD else ():
+            # Its heartbeats go on, except on this link: the test must show whose end it is.
+            peer, last = rival.peer, rival.peer.arrivals.get(own.name)
+            until = peer.received + MISSED * peer.interval
+            is_silent = last is None or now - last.received > MISSED * peer.interval
+            if rival.reported.report.master and rival.vouches and until > now and is_silent:
+                return until, ""
+        links = self.links_of(evidence.unit.links)
+        if own.is_young(now) and any(link.is_young(now) and link.gateways for link in links):
+            return now + self.spec.timing.interval, unanswered(own) * own.any.failed
+        until = own.opened + FIRST_ADVERT * instance.spec.interval
+        return (until, "") if now < until and not own.has_adverts else None

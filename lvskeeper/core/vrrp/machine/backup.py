@@ -8,6 +8,7 @@ from math import inf
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine import precedence
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance_state import InstanceState, Renewal, offer_time
 from lvskeeper.core.vrrp.states import Cause, Occasion, State
@@ -22,13 +23,14 @@ def on_advert(r: InstanceState, event: ev.AdvertHeard, now: float) -> None:
         _on_resignation(r, advert, source, now)
         return
     r.acquit(source, now)
-    if not _is_held_by(r, advert, source, now):
-        r.former, r.weaker_advert_at = source, now
+    claim = Claim(source, advert.priority, advert.interval, now)
+    if not _accepts(r, advert, claim, now):
+        r.former, r.weaker_advert_at, r.discarded = source, now, claim
         if r.complains(source):
             r.out.append(fx.LowerDiscarded(r.key, source, advert.priority))
         r.note_claim(advert, source, master, now)
         return
-    claim = Claim(source, advert.priority, advert.interval, now)
+    r.discarded = None
     if (
         master is not None
         and source != master.address
@@ -67,7 +69,7 @@ def _on_resignation(r: InstanceState, advert: Advert, source: Address, now: floa
         r.out.append(fx.PeerResigned(r.key, source, obeyed))
     r.report_end(r.watch.end(now, gone=source), now)
     if obeyed and not r.waits_for_group:
-        r.deadline = now + r.resignation_skew
+        r.deadline = now + precedence.resignation_delay(r, source)
         if r.impaired:
             r.deadline += offer_time(r.spec.version, max(r.known, advert.interval))
         r.cause = Cause.PRIORITY_ZERO
@@ -103,6 +105,25 @@ def on_postponed(r: InstanceState, event: ev.Postponed, _now: float) -> None:
     """Wait longer, and read the sockets again after that."""
     if not (r.installing or r.waits_for_group):
         r.deadline, r.reread_sockets = max(r.deadline, event.until), False
+
+
+def on_advanced(r: InstanceState, event: ev.Advanced, now: float) -> None:
+    """Take over when the original adverts have been missing for the master-down time."""
+    if not (r.installing or r.waits_for_group):
+        r.deadline, r.overdue, r.discarded = min(r.deadline, max(now, event.at)), inf, None
+
+
+def _accepts(r: InstanceState, advert: Advert, claim: Claim, now: float) -> bool:
+    """Return whether this backup accepts the master of *claim*, by the order or else by VRRP."""
+    precedence.note_advert(r, claim.address, claim.priority)
+    if not precedence.ignores(r, claim) and _is_held_by(r, advert, claim.address, now):
+        r.overdue = inf
+        return True
+    if not precedence.defers_to(r, claim):
+        return False
+    precedence.defer(r, now)
+    r.complains(claim.address)  # the end of a preempt delay is reported only once
+    return True
 
 
 def _is_held_by(r: InstanceState, advert: Advert, source: Address, now: float) -> bool:

@@ -4,6 +4,7 @@ from typing import TypeAlias, final
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Fault, Occasion
 from lvskeeper.core.vrrp.tracking.priority import Verdict
@@ -90,9 +91,23 @@ class AddressesElsewhere(Struct, frozen=True):
 
 @final
 class Postponed(Struct, frozen=True):
-    """The take-over that is due must wait until the time *until*; see :mod:`.machine.restraint`."""
+    """The take-over that is due must wait until the time *until*; see :mod:`.election.waits`."""
 
     until: float
+
+
+@final
+class Advanced(Struct, frozen=True):
+    """The copies of adverts no longer count, so a backup takes over at the time *at*."""
+
+    at: float
+
+
+@final
+class Compared(Struct, frozen=True):
+    """The condition of this director or of a peer has changed; ``None`` leaves all to VRRP."""
+
+    standing: Standing | None
 
 
 @final
@@ -155,6 +170,8 @@ Event: TypeAlias = (
     | AddressesLost
     | AddressesElsewhere
     | Postponed
+    | Advanced
+    | Compared
     | AnnouncementDue
     | Resumed
     | LoopStalled

@@ -19,7 +19,8 @@ Differences from keepalived:
 - a missing result of tracking moves no address: a backup does not preempt, and a master counts the
   result as good;
 - lost addresses are installed again at once, without a change of state;
-- a priority of 0 counts only from the current master, as long as there is one.
+- a priority of 0 counts only from the current master, as long as there is one;
+- the order of the directors comes before their priorities: see :mod:`.precedence`.
 """
 
 from collections.abc import Callable, Iterable
@@ -28,11 +29,12 @@ from typing import Any, Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.machine import backup, lifecycle, master
+from lvskeeper.core.vrrp.machine import backup, lifecycle, master, precedence
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import Claim, Contention
 from lvskeeper.core.vrrp.machine.instance_state import TOLERATED_LOOP_DELAY, InstanceState
+from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.recording import Checkpoint
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind, IllegalTransitionError, State
@@ -68,6 +70,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_I, ev.Healed): _to(lifecycle.on_fault, _I),
     (_I, ev.Judged): _to(lifecycle.on_tracking_result, _I, _B, _F),
     (_I, ev.SourceChanged): _to(lifecycle.on_source, _I, _F),
+    (_I, ev.Compared): _to(precedence.on_compared, _I, _B, _F),
     (_I, ev.AddressesLost): _to(lifecycle.ignore, _I),
     (_I, ev.AnnouncementDue): _to(lifecycle.ignore, _I),
     (_I, ev.Resumed): _to(lifecycle.ignore, _I),
@@ -81,6 +84,8 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_B, ev.Healed): _to(lifecycle.on_fault, _B),
     (_B, ev.Judged): _to(lifecycle.on_tracking_result, _B, _F),
     (_B, ev.SourceChanged): _to(lifecycle.on_source, _B, _F),
+    (_B, ev.Compared): _to(precedence.on_compared, _B, _F),
+    (_B, ev.Advanced): _to(backup.on_advanced, _B),
     (_B, ev.AddressesLost): _to(lifecycle.ignore, _B),
     (_B, ev.AddressesElsewhere): _to(backup.on_addresses_elsewhere, _B),
     (_B, ev.Postponed): _to(backup.on_postponed, _B),
@@ -98,6 +103,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_M, ev.Healed): _to(lifecycle.on_fault, _M),
     (_M, ev.Judged): _to(lifecycle.on_tracking_result, _M, _F),
     (_M, ev.SourceChanged): _to(lifecycle.on_source, _M, _F),
+    (_M, ev.Compared): _to(precedence.on_compared, _M, _F),
     (_M, ev.AddressesLost): _to(master.on_addresses_lost, _M),
     (_M, ev.AnnouncementDue): _to(master.on_announcement_due, _M),
     (_M, ev.Resumed): _to(lifecycle.on_resumed, _B),
@@ -112,6 +118,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_F, ev.Healed): _to(lifecycle.on_fault, _F, _B),
     (_F, ev.Judged): _to(lifecycle.on_tracking_result, _F, _B),
     (_F, ev.SourceChanged): _to(lifecycle.on_source, _F, _B),
+    (_F, ev.Compared): _to(precedence.on_compared, _F, _B),
     (_F, ev.AddressesLost): _to(lifecycle.ignore, _F),
     (_F, ev.AnnouncementDue): _to(lifecycle.ignore, _F),
     (_F, ev.Resumed): _to(lifecycle.ignore, _F),
@@ -186,6 +193,12 @@ class Instance:
             weaker_advert_at=_some(record.weaker_advert_at),
             former=record.former,
             former_until=_some(record.former_until),
+            standing=record.standing,
+            steps_back=record.steps_back,
+            outranked_since=_some(record.outranked_since),
+            overdue=_some(record.overdue),
+            discarded=record.discarded,
+            usual=record.usual,
         )
 
     @classmethod
@@ -200,7 +213,7 @@ class Instance:
             saved.known,
         )
         r.since, r.seen, r.sent = _past(saved.since), _past(saved.seen), _past(saved.sent)
-        r.deadline = inf if saved.deadline is None else saved.deadline
+        r.deadline = _future(saved.deadline)
         r.faults, r.master, r.cause = set(saved.faults), saved.master, saved.cause
         r.waits_for_group, r.reread_sockets, r.extended, r.demoted = (
             saved.waits_for_group,
@@ -213,6 +226,9 @@ class Instance:
         r.watched, r.suspicion, r.stalled = saved.watched, saved.suspicion, saved.stalled
         r.offer_ends, r.weaker_advert_at = _past(saved.offer_ends), _past(saved.weaker_advert_at)
         r.former, r.former_until = saved.former, _past(saved.former_until)
+        r.standing, r.steps_back = saved.standing, saved.steps_back
+        r.outranked_since, r.overdue = _future(saved.outranked_since), _future(saved.overdue)
+        r.discarded, r.usual = saved.discarded, saved.usual
         return made
 
     @property
@@ -324,6 +340,21 @@ class Instance:
         return self._record.preempt_at
 
     @property
+    def standing(self) -> Standing | None:
+        """The conditions of the directors that it compares."""
+        return self._record.standing
+
+    @property
+    def overdue(self) -> float:
+        """When plain VRRP would take over from the master that a backup defers to; or infinite."""
+        return self._record.overdue
+
+    @property
+    def discarded(self) -> Claim | None:
+        """The last advert of the master that a backup will replace, or a master has replaced."""
+        return self._record.discarded
+
+    @property
     def due_cause(self) -> Cause:
         """Why a backup takes over when its timer expires."""
         return self._record.cause
@@ -397,6 +428,8 @@ class Instance:
         record.end_repetitions()
         record.seen = now
         transition.handler(record, event, now)
+        if record.standing is not None or type(event) is ev.Compared:
+            precedence.follow(record, now)
         record.follow_master()
         out, record.out = record.out, []
         usual = type(event) is ev.TimerFired and out == [record.own_advert]
@@ -422,6 +455,10 @@ class Instance:
 def _some(moment: float) -> float | None:
     """Return *moment*, or ``None`` if it is infinite, because JSON has no infinity."""
     return moment if isfinite(moment) else None
+
+
+def _future(moment: float | None) -> float:
+    return inf if moment is None else moment
 
 
 def _past(moment: float | None) -> float:

@@ -10,6 +10,7 @@ from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.contention import Claim, Contention, ContentionWatch
 from lvskeeper.core.vrrp.machine.fast_failover import Suspicion
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, skew_time
+from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import IMPAIRMENTS, Cause, Fault, FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import PrioritySum, Verdict
@@ -21,10 +22,18 @@ MAX_COMPLAINTS: Final = 32
 OFFER_INTERVAL: Final = 10.0
 """Seconds between two offers (adverts with priority 0) of an impaired master.
 
-Only healthy routers with ``nopreempt`` need an offer; other routers take over anyway.
+Only healthy routers with ``nopreempt`` need an offer; other routers take over anyway. A director
+that publishes its condition gets one sooner.
 """
+IN_FLIGHT: Final = 0.4
+"""The part of an advert interval after a last advert in which another may still come."""
 TOLERATED_LOOP_DELAY: Final = 0.010
 """Seconds. A delay of the event loop up to this is normal, even if the skew time is shorter."""
+
+
+def farewell(successor: int) -> int:
+    """Return the priority of a last advert, which must not beat the *successor*'s priority."""
+    return LOWEST if successor > LOWEST else 0
 
 
 def offer_time(version: int, interval: float) -> float:
@@ -95,6 +104,17 @@ class InstanceState(Struct, eq=False):
     former_until: float = -inf
     weaker_advert_at: float = -inf
     """When the last advert arrived from a lower-priority master that this backup will replace."""
+    standing: Standing | None = None
+    """The conditions of the directors; this and the next five are for :mod:`.precedence`."""
+    steps_back: Fault | None = None
+    """The fault among *faults* that follows from the order."""
+    outranked_since: float = inf
+    overdue: float = inf
+    """When plain VRRP would take over, while a backup defers to its master."""
+    discarded: Claim | None = None
+    """The last advert that did not hold this backup; it keeps that when it becomes master."""
+    usual: tuple[Address, int] = (NO_ADDRESS, 0)
+    """The sender of the last advert, and its highest priority."""
     reported_peers: set[Address] = field(default_factory=set)
     """Peers reported since the last transition, at most :data:`MAX_COMPLAINTS`."""
     watched: Address = NO_ADDRESS
@@ -231,6 +251,8 @@ class InstanceState(Struct, eq=False):
         self.report_end(self.watch.clear(), now)
         if new is not State.MASTER:
             self.stop_taking()
+            self.discarded = None
+        self.overdue, self.usual = inf, (NO_ADDRESS, 0)
         old, self.state = self.state, new
         self.since = now
         self.deadline = inf
@@ -290,11 +312,14 @@ class InstanceState(Struct, eq=False):
         self.former, self.former_until = former, now + self.known
 
     def is_last_advert(self, source: Address, now: float) -> bool:
-        """Return whether an advert from *source* is the last one expected from it."""
-        if source != self.former:
+        """Return whether an advert from *source* is the last one expected from it.
+
+        Another one may have been on its way, or the same one may come as a copy, too.
+        """
+        if source != self.former or now > self.former_until:
             return False
-        self.former = NO_ADDRESS
-        return now <= self.former_until
+        self.former_until = min(self.former_until, now + IN_FLIGHT * self.known)
+        return True
 
     def is_new(self, source: Address) -> bool:
         """Return whether *source* has not been reported yet, and the limit allows it."""

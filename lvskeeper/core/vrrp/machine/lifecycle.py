@@ -65,17 +65,25 @@ def on_stop(r: InstanceState, _event: ev.Stopped, now: float) -> None:
 
 def on_fault(r: InstanceState, event: ev.Faulted | ev.Healed, now: float) -> None:
     """Add or remove a fault."""
-    before = _standing(r)
     if isinstance(event, ev.Faulted):
-        r.faults.add(event.fault)
+        exchange_fault(r, None, event.fault, now)
     else:
-        r.faults.discard(event.fault)
+        exchange_fault(r, event.fault, None, now)
+
+
+def exchange_fault(r: InstanceState, old: Fault | None, new: Fault | None, now: float) -> None:
+    """Replace the fault *old* by *new* in one step."""
+    before = _before(r)
+    if old is not None:
+        r.faults.discard(old)
+    if new is not None:
+        r.faults.add(new)
     _apply_faults(r, before, now)
 
 
 def on_source(r: InstanceState, event: ev.SourceChanged, now: float) -> None:
     """Change the source address of sent adverts; a missing address is a fault."""
-    before = _standing(r)
+    before = _before(r)
     r.source = event.source
     change = r.faults.add if event.source == NO_ADDRESS else r.faults.discard
     change(Fault(FaultKind.NO_SOURCE))
@@ -84,7 +92,7 @@ def on_source(r: InstanceState, event: ev.SourceChanged, now: float) -> None:
 
 def on_tracking_result(r: InstanceState, event: ev.Judged, now: float) -> None:
     """Apply the result of tracking: priority, faults, missing results."""
-    before = _standing(r)
+    before = _before(r)
     r.verdict = event.verdict
     _apply_faults(r, before, now)
 
@@ -96,7 +104,7 @@ def _shift(r: InstanceState, by: float, now: float) -> None:
 
 
 @final
-class _Standing(NamedTuple):
+class _Before(NamedTuple):
     """The values that an event may change, saved before the event for comparison."""
 
     blocking: frozenset[Fault]
@@ -105,11 +113,11 @@ class _Standing(NamedTuple):
     master_down: float
 
 
-def _standing(r: InstanceState) -> _Standing:
-    return _Standing(r.blocking, r.impairments, r.priority, r.master_down)
+def _before(r: InstanceState) -> _Before:
+    return _Before(r.blocking, r.impairments, r.priority, r.master_down)
 
 
-def _apply_faults(r: InstanceState, before: _Standing, now: float) -> None:
+def _apply_faults(r: InstanceState, before: _Before, now: float) -> None:
     """Report what changed, and enter or leave FAULT if the faults require it."""
     impairments = r.impairments
     if impairments != before.impairments:
@@ -168,7 +176,7 @@ def on_resumed(r: InstanceState, _event: ev.Resumed, now: float) -> None:
         r.give_up(resign=False)
         r.change(State.BACKUP, Cause.RESUMED, now)
     r.stop_taking()
-    r.waits_for_group = False
+    r.waits_for_group, r.overdue, r.discarded = False, inf, None
     r.deadline = now + r.master_down
 
 

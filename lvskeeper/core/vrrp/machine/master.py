@@ -8,6 +8,7 @@ from typing import Final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine import precedence
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL, InstanceState
 from lvskeeper.core.vrrp.machine.timers import OWNER, master_down_time
@@ -26,18 +27,7 @@ def on_advert(r: InstanceState, event: ev.AdvertHeard, now: float) -> None:
     if r.spec.owner and r.spec.owner_ignore_adverts and not r.impaired:
         return
     if advert.priority == 0:
-        r.out.append(fx.PeerResigned(r.key, source, obeyed=False))
-        r.report_end(r.watch.end(now, gone=source), now)
-        if r.offering and source > r.source:
-            # Both are impaired and offer their role
-            _yield(r, advert, source, now)
-        else:
-            r.offer_ends = min(r.offer_ends, now)
-            _answer(r, now)
-            if r.impaired:
-                # The other router may yield to this router's offer without an advert, so announce
-                # now.
-                r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
+        _on_resignation(r, advert, source, now)
         return
     advertised = r.advertised
     r.acquit(source, now)
@@ -47,12 +37,34 @@ def on_advert(r: InstanceState, event: ev.AdvertHeard, now: float) -> None:
         return
     if r.spec.owner and advert.priority == OWNER:
         _bear_owner(r, advert, source, now)
-    if (advert.priority, source) > (r.priority, r.source) or r.offering:
+    claim = Claim(source, advert.priority, advert.interval, now)
+    if precedence.ignores(r, claim):
+        # It would answer an advert with its own, so only the neighbours get a reply.
+        if not r.is_last_advert(source, now):
+            r.note_claim(advert, source, r.own_claim(), now)
+        r.out.append(fx.Announce(r.key, Occasion.CONTENTION))
+    elif (
+        claim.strength > (r.priority, r.source) or r.offering or precedence.steps_back_for(r, claim)
+    ):
         _yield(r, advert, source, now)
     elif (advert.priority, source) > (min(advertised, r.priority), r.source):
         _yield(r, advert, source, now, Cause.FALSE_ALARM)
     else:
         _insist(r, advert, source, now)
+
+
+def _on_resignation(r: InstanceState, advert: Advert, source: Address, now: float) -> None:
+    r.out.append(fx.PeerResigned(r.key, source, obeyed=False))
+    r.report_end(r.watch.end(now, gone=source), now)
+    if r.offering and source > r.source:
+        # Both are impaired and offer their role
+        _yield(r, advert, source, now)
+        return
+    r.offer_ends = min(r.offer_ends, now)
+    _answer(r, now)
+    if r.impaired:
+        # The other router may yield to this router's offer without an advert, so announce now.
+        r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
 
 
 def _bear_owner(r: InstanceState, advert: Advert, source: Address, now: float) -> None:
@@ -89,6 +101,7 @@ def _yield(
         peer_priority=advert.priority,
     )
     r.master = Claim(source, advert.priority, advert.interval, now)
+    r.usual = source, advert.priority
     r.deadline = now + r.learn(advert.interval)
 
 
@@ -115,7 +128,7 @@ def on_timer(r: InstanceState, _event: ev.TimerFired, now: float) -> None:
         r.change(State.BACKUP, Cause.STALLED, now)
         r.deadline = now + r.master_down
         return
-    if r.impaired and now >= r.offer_ends + OFFER_INTERVAL:
+    if r.impaired and now >= _next_offer(r):
         _invite_takeover(r, now)
         return
     due = r.deadline
@@ -132,6 +145,12 @@ def repetition(r: InstanceState) -> fx.SendAdvert | None:
     if r.faults or r.impaired or r.owner_since or r.watch.current or r.spec.timer_expired_backup:
         return None
     return None if r.grouped or r.advertised != r.priority else r.own_advert
+
+
+def _next_offer(r: InstanceState) -> float:
+    """Return when to offer the role again; a director that has just started gets some time."""
+    named = max(r.outranked_since + r.spec.interval, r.offer_ends) + r.spec.interval
+    return min(r.offer_ends + OFFER_INTERVAL, named)
 
 
 def _invite_takeover(r: InstanceState, now: float) -> None:

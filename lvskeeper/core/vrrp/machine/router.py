@@ -18,7 +18,7 @@ meanwhile.
 
 from collections.abc import Collection, Iterable, Mapping
 from math import inf
-from typing import TypeAlias, final
+from typing import NamedTuple, TypeAlias, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
@@ -42,6 +42,14 @@ from lvskeeper.units import NO_ADDRESS, Address
 
 Effects: TypeAlias = list[fx.Effect]
 Faults: TypeAlias = Mapping[InstanceKey, Iterable[Fault]]
+
+
+@final
+class Apply(NamedTuple):
+    """An effect of the layers above: give *event* to the instance *key*."""
+
+    key: InstanceKey
+    event: ev.Event
 
 
 @final
@@ -195,6 +203,11 @@ class Router:
     def groups(self) -> Mapping[str, SyncGroup]:
         """The sync groups by name, to read only."""
         return self._groups
+
+    def unit(self, key: InstanceKey) -> tuple[Instance, ...]:
+        """Return the instances that move together with *key*: its sync group, or itself."""
+        group = self._group_of.get(key)
+        return group.members if group else (self._instances[key],)
 
     def tracks(self, key: InstanceKey) -> tuple[tuple[Track, Status], ...]:
         """Return what an instance and its sync group track, with the statuses."""

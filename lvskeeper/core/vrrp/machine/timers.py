@@ -14,6 +14,8 @@ LOWEST = 1
 """Lowest priority of a master; 0 means that it resigns."""
 DEFAULT_PRIORITY = 100
 """Priority of a router without a configured priority."""
+FIRST_ADVERT = 1.25
+"""Advert intervals within which a backup that begins to listen receives an advert of a master."""
 SPARE = 64
 """Entries that the heap may have in addition to two per key, before it is cleaned."""
 

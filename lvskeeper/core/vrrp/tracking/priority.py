@@ -137,6 +137,8 @@ class Verdict(Struct, frozen=True):
     """Tracked objects with a weight and without a result."""
     best: PrioritySum | None = None
     """The priority if all *undecided* objects get the better result; ``None`` if unchanged."""
+    losses: tuple[Term, ...] = ()
+    """The tracked objects that have failed, each with the priority that this costs."""
 
     @property
     def waiting(self) -> frozenset[TrackId]:
@@ -148,6 +150,7 @@ def evaluate(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Stat
     """Return the result of *tracks* for an instance with the configured priority *base*."""
     terms: list[Term] = []
     possible: list[Term] = []
+    losses: list[Term] = []
     faults: set[Fault] = set()
     impairments: set[Fault] = set()
     pending: set[TrackId] = set()
@@ -164,12 +167,14 @@ def evaluate(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Stat
         elif term is None:
             fault = Fault(_FAULTS[track.id.kind], track.id.name)
             (impairments if track.impairs else faults).add(fault)
-        elif term:
-            terms.append(Term(track.id, term))
+        else:
+            terms += [Term(track.id, term)] * bool(term)
+            if (loss := max(0, -track.weight if track.reverse else track.weight) - term) > 0:
+                losses.append(Term(track.id, loss))
     return Verdict(
         PrioritySum(base, tuple(terms)), frozenset(faults), frozenset(pending),
         frozenset(impairments), frozenset(undecided),
-        PrioritySum(base, (*terms, *possible)) if possible else None,
+        PrioritySum(base, (*terms, *possible)) if possible else None, tuple(losses),
     )  # fmt: skip
 
 

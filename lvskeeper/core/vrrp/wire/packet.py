@@ -180,9 +180,12 @@ def _encode(
     first = advert.version << 4 | ADVERTISEMENT
     head = _HEADER.pack(first, advert.vrid, advert.priority, len(advert.addresses), timing, 0)
     data = b"".join((head, *advert.addresses, trailer))
-    return _with_checksum(
-        data, _pseudo_header(advert.version, source, destination, len(data), checksum)
-    )
+    return with_checksum(data, source, destination, checksum)
+
+
+def with_checksum(data: bytes, source: Address, destination: Address, kind: ChecksumKind) -> bytes:
+    """Return the message *data* with its checksum."""
+    return _with_checksum(data, _pseudo_header(data[0] >> 4, source, destination, len(data), kind))
 
 
 def _with_checksum(message: bytes, before: bytes) -> bytes:

@@ -130,7 +130,8 @@ class ClaimListener:
             if (runtime := self._held.get(place)) is not None
             and self._driver.state(runtime.key) is State.MASTER
         ]
-        self._driver.garp_sender.announce(announcements)
+        defends = self._driver.election.defends
+        self._driver.garp_sender.announce(due for due in announcements if defends(due.key))
         # Report the claims of rivals too. A rival gets no answer, but it need not be a master: it
         # may be any machine that keeps claiming an address.
         for place in (

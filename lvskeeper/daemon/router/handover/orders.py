@@ -1,29 +1,24 @@
 """``lvskeeper handover`` on a pair: instances that leave their role to a peer.
 
-A master offers its role as an impaired one does, and keeps the addresses until the peer has them.
-As a backup it then only declines to replace a healthy master. If that fails, it takes over, and
-offers the role again once the peer is ready.
-
+The election decides what an order changes (:mod:`lvskeeper.core.election.handover`).
 The orders are stored in the runtime directory, so they survive a restart and end with a boot.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.machine import effects as fx
-from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.machine.timers import LOWEST
-from lvskeeper.core.vrrp.states import HANDOVER, State
+from lvskeeper.core.election.peers import Doubt
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.channel import Readiness
 from lvskeeper.daemon.ipc.requests import OrderHandover, RequestError
 from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.handover.inquiry import Inquiry, Verdict
-from lvskeeper.daemon.router.instance import InstanceRuntime, Order
+from lvskeeper.daemon.router.handover.inquiry import Inquiry
+from lvskeeper.daemon.router.instance import Order
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events import operator as events
@@ -33,8 +28,6 @@ from lvskeeper.units import escape_controls, format_address
 
 FILE: Final = "vrrp_handover.json"
 FORM: Final = 1
-RETURN_INTERVAL: Final = 2.0
-"""Seconds between two questions whether the peer is ready again."""
 STOP_ANSWER_TIMEOUT: Final = 0.15
 """Seconds that a stop waits for a peer's answer. Other programs give none."""
 
@@ -56,13 +49,10 @@ class HandoverOrders:
     ) -> None:
         self._driver: Final = driver
         self._loop: Final = asyncio.get_running_loop()
-        self.inquiry: Final = Inquiry(driver, served, self._is_ordered)
+        self.inquiry: Final = Inquiry(driver, served)
         self._file: Final = KernelFile(run_dir / FILE, _Saved)
         saved = self._file.load()
         self._orders = dict(saved.orders) if saved and saved.form == FORM else {}
-        self._offering: set[InstanceKey] = set()
-        self._wanted: Final = asyncio.Event()
-        """Set when an instance with an order has become master."""
         self.problem: ProblemView | None = None
         """Why the orders are not stored."""
 
@@ -70,7 +60,7 @@ class HandoverOrders:
         return self._driver.runtimes[key].handover is not None
 
     def follow(self) -> None:
-        """Give each instance its order, and let the masters that should do so offer their role."""
+        """Give each instance its order."""
         runtimes, core = self._driver.runtimes, self._driver.core
         for runtime in runtimes.values():
             runtime.handover = self._orders.get(runtime.name) or self._orders.get("")
@@ -79,43 +69,14 @@ class HandoverOrders:
             order = next(filter(None, (member.handover for member in members)), None)
             for member in members:
                 member.handover = order
-        self._offering.intersection_update(self._masters(filter(self._is_ordered, runtimes)))
-        with self._driver.turn() as now:
-            for key, instance in core.instances.items():
-                if (offers := key in self._offering) is not (HANDOVER in instance.faults):
-                    self._driver.event(key, (ev.Faulted if offers else ev.Healed)(HANDOVER), now)
+        orders = {key: runtime.handover for key, runtime in runtimes.items()}
+        with self._driver.turn():
+            self._driver.election.set_orders(
+                {key: order.unchecked for key, order in orders.items() if order}
+            )
 
-    def _masters(self, keys: Iterator[InstanceKey] | Collection[InstanceKey]) -> list[InstanceKey]:
+    def _masters(self, keys: Iterable[InstanceKey]) -> list[InstanceKey]:
         return [key for key in keys if self._driver.state(key) is State.MASTER]
-
-    def on_state(self, runtime: InstanceRuntime, change: fx.StateChanged) -> None:
-        """Follow a transition."""
-        if runtime.handover is None:
-            return
-        if change.old is State.MASTER:
-            self._offering.discard(runtime.key)
-            self._loop.call_soon(self.follow)
-        elif change.new is State.MASTER:
-            # A peer that never answers gets offers, unless a failure has lowered its priority.
-            replaced = runtime.living_master(self._loop.time())
-            if runtime.handover.unchecked and (replaced is None or replaced[1] == LOWEST):
-                self._offering.add(runtime.key)
-                self._loop.call_later(runtime.config.spec.interval, self.follow)
-            self._wanted.set()
-
-    async def return_roles(self) -> None:
-        """Offer the roles that a failure has brought back, whenever the peer is ready again."""
-        while True:
-            await self._wanted.wait()
-            await asyncio.sleep(RETURN_INTERVAL)
-            ordered = filter(self._is_ordered, self._driver.runtimes)
-            if not (keys := {*self._masters(ordered)} - self._offering):
-                self._wanted.clear()
-                continue
-            verdict = await self.inquiry.verdict(keys)
-            if not any(verdict):
-                self._offering |= keys
-                self.follow()
 
     async def execute(self, request: OrderHandover, by: str) -> HandoverProgressView:
         """Begin or cancel a handover; raise :class:`RequestError` if that is refused."""
@@ -123,24 +84,28 @@ class HandoverOrders:
         if request.cancel:
             self._cancel(request.instances, by)
         else:
-            verdict = await self.inquiry.verdict(self._masters(self._chosen(request.instances)))
-            notes = tuple(self._doubts(verdict))
+            doubts = await self.inquiry.doubts(self._masters(self._chosen(request.instances)))
+            notes = tuple(map(escape_controls, self._sentences(doubts)))
             if notes and not request.force:
                 hint = "Nothing was changed. To hand over anyway, add --force."
                 raise RequestError("refused", "; ".join(notes), hint)
-            self._begin(request, by, unchecked=bool(verdict.silent))
-        self.follow()
+            self._begin(request, by, unchecked=not all(doubt.peer for doubt in doubts))
         self.store()
         return self.progress(notes)
 
-    def _doubts(self, verdict: Verdict) -> Iterator[str]:
-        runtimes = self._driver.runtimes
-        if names := [runtimes[key].name for key in verdict.silent if key in runtimes]:
+    def _sentences(self, doubts: Collection[Doubt]) -> Iterator[str]:
+        found: dict[tuple[str, str], list[str]] = {}
+        for key, peer, problem, _ in doubts:
+            found.setdefault((peer, problem), []).append(self._driver.runtimes[key].name)
+        if names := found.get(("", "")):
             yield (
                 f"cannot know whether a backup is ready for {in_words(names)}: there is none, or "
                 "it is keepalived or an older lvskeeper, which do not answer this question"
             )
-        yield from verdict.missing
+        for (peer, problem), names in found.items():
+            if problem:
+                yield f"instance {in_words(names)} on {peer} {problem}"
+        yield from dict.fromkeys(text for doubt in doubts for text in doubt.services)
 
     def _chosen(self, names: Collection[str]) -> list[InstanceKey]:
         """Return the instances and groups *names* with all members; all if there is no name."""
@@ -164,7 +129,9 @@ class HandoverOrders:
             self._orders.update(dict.fromkeys(names, order))
         else:
             self._orders = {"": order}
-        self._offering.update(keys)
+        self.follow()
+        with self._driver.turn() as now:
+            self._driver.election.leave(keys, now)
         self._driver.emit(events.VrrpHandoverBegan(in_words(names, shown=8), by, order.reason))
 
     def _cancel(self, names: Collection[str], by: str) -> None:
@@ -177,6 +144,7 @@ class HandoverOrders:
             for runtime in runtimes.values()
             if runtime.handover is not None and runtime.name not in ended
         }
+        self.follow()
         self._driver.emit(events.VrrpHandoverEnded(in_words(sorted(ended), shown=8), by))
 
     def store(self) -> None:
@@ -205,7 +173,5 @@ class HandoverOrders:
     async def before_stop(self) -> None:
         """Let peers that are ready take the addresses before the stop removes them."""
         if masters := self._masters(self._driver.runtimes):
-            answers = await self.inquiry.successors(masters, STOP_ANSWER_TIMEOUT)
-            await self._driver.resign_early(
-                self._masters([key for key, answer in answers.items() if not answer.problem])
-            )
+            ready = await self.inquiry.successors(masters, STOP_ANSWER_TIMEOUT)
+            await self._driver.resign_early(self._masters(ready))

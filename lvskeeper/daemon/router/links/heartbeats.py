@@ -7,13 +7,13 @@ import asyncio
 import contextlib
 import secrets
 from collections.abc import Iterable
-from typing import Final, assert_never, final
+from math import inf
+from typing import Final, final
 
+from lvskeeper.core.election import effects as out
 from lvskeeper.core.vrrp.links import heartbeat as wire
-from lvskeeper.core.vrrp.links.watch import Apply, Deliver, Effect, LinkWatch, Probe, Send
-from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.machine.restraint import Wait
+from lvskeeper.core.vrrp.links.sender import Send
+from lvskeeper.core.vrrp.links.watch import Deliver, Effect, LinkWatch, Ping, Probe
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.driver import VrrpDriver
 from lvskeeper.daemon.router.links.transport import Transport
@@ -39,8 +39,8 @@ class Heartbeats:
         self.watch: LinkWatch | None = None
         self.problem: ProblemView | None = None
         """Why heartbeats cannot be sent or received."""
-        self.unsigned = 0
-        """Heartbeats that were not signed with the token."""
+        self.unsigned_at = -inf
+        """When a peer last sent a heartbeat that was not signed with the token."""
         self._token = b""
         self._timer: asyncio.TimerHandle | None = None
         self._sent: list[tuple[InstanceKey, int, Address]] = []
@@ -49,9 +49,7 @@ class Heartbeats:
         """Follow *spec*; the driver must have its instances."""
         config = self._config = spec.watch
         if config is None:
-            faults = self.watch.faults if self.watch else {}
             self._close()
-            self._apply(Apply(key, ev.Healed(fault)) for key, fault in faults.items())
             return
         instances = [instance.spec for instance in spec.instances]
         if self.watch is None:
@@ -59,6 +57,7 @@ class Heartbeats:
         else:
             self.watch.configure(config.spec, instances)
         self._driver.heartbeats = self
+        self._driver.election.follow_links(self.watch)
         self._transport.configure(spec, config)
         self._open()
         self.watch.follow(self._transport.link_states(), self._loop.time())
@@ -84,15 +83,14 @@ class Heartbeats:
     def _learn_neighbours(self) -> None:
         if self.watch is not None:
             with contextlib.suppress(OperatorError):  # the known ones stay
-                for name, found in self._transport.survey():
+                for name, found, gateways in self._transport.survey():
                     if (link := self.watch.links.get(name)) is not None:
-                        link.on_neighbours(found)
+                        link.on_neighbours(found, gateways)
 
     def leave(self) -> None:
         """Let the peers know that the instances have stopped, and close."""
         self._send_copies()
-        if self.watch is not None:
-            self._apply(self.watch.leave(self._loop.time()))
+        self._apply(self._driver.election.on_last_beat(self._loop.time()))
         self._close()
 
     def _close(self) -> None:
@@ -100,6 +98,7 @@ class Heartbeats:
             self._timer.cancel()
         self._transport.close()
         self.watch = self.problem = self._driver.heartbeats = None
+        self._driver.election.follow_links(None)
 
     # -- calls of the driver
 
@@ -114,11 +113,6 @@ class Heartbeats:
         if self.watch is not None:
             self.watch.on_advert(key, source, priority, now)
 
-    def postpone(self, instance: Instance, now: float) -> Wait | None:
-        """Return how long the take-over of *instance* must wait for its links."""
-        known = self.watch is not None and instance.key in self.watch.units
-        return self.watch.postpone(instance, now) if self.watch and known else None
-
     # -- timer and packets
 
     def _beat(self) -> None:
@@ -128,30 +122,37 @@ class Heartbeats:
             return
         self._timer = self._loop.call_later(watch.spec.timing.interval, self._beat)
         self._transport.read()
-        now = self._loop.time()
-        for device, neighbour in self._transport.answers():
-            watch.on_answer(device, neighbour, now)
-        self._apply(watch.on_timer(self._driver.core, self._transport.link_states(), now))
+        with self._driver.turn() as now:
+            for device, neighbour in self._transport.answers():
+                watch.on_answer(device, neighbour, now)
+            for device, neighbour in self._transport.ping_answers():
+                watch.on_ping_answer(device, neighbour, now)
+            for device, arrived, left in self._transport.traffic(watch.tapped):
+                watch.on_traffic(device, now, arrived=arrived, left=left)
+            watch.follow(self._transport.link_states(), now)
+            self._apply(self._driver.election.on_beat(now))
 
     def _send_copies(self) -> None:
         sent, self._sent = self._sent, []
         if self.watch is not None and sent:
-            self._apply(self.watch.on_sent(sent, self._loop.time()))
+            self._apply(self.watch.on_sent(sent, self._driver.election.mute, self._loop.time()))
 
-    def _on_message(self, data: bytes, link: str) -> None:
+    def _on_message(self, data: bytes, link: str, datagram: bool) -> None:
         if (heartbeat := wire.decode(data, self._token) if self._token else None) is None:
-            self.unsigned += data.startswith(wire.MAGIC)
+            # Frames may come from any other pair on the link.
+            if datagram and data.startswith(wire.MAGIC):
+                self.unsigned_at = self._loop.time()
         elif heartbeat.adverts:
             # Their originals may wait in a socket that this turn of the loop has not read yet.
-            self._loop.call_soon(self._on_heartbeat, heartbeat, link)
+            self._loop.call_soon(self._on_heartbeat, heartbeat, link, datagram)
         else:
-            self._on_heartbeat(heartbeat, link)
+            self._on_heartbeat(heartbeat, link, datagram)
 
-    def _on_heartbeat(self, heartbeat: wire.Heartbeat, link: str) -> None:
-        if self.watch is not None:
-            self._apply(self.watch.on_heartbeat(link, heartbeat, self._loop.time()))
+    def _on_heartbeat(self, heartbeat: wire.Heartbeat, link: str, datagram: bool) -> None:
+        if (watch := self.watch) is not None:
+            self._apply(watch.on_heartbeat(link, heartbeat, self._loop.time(), datagram=datagram))
 
-    def _apply(self, effects: Iterable[Effect]) -> None:
+    def _apply(self, effects: Iterable[Effect | out.Effect]) -> None:
         for effect in effects:
             match effect:
                 case Send(link, heartbeat):
@@ -159,11 +160,9 @@ class Heartbeats:
                         self._transport.send(wire.encode(heartbeat, self._token), link)
                 case Probe(link, neighbours):
                     self._transport.probe(link, neighbours)
-                case Apply(key, event):
-                    if key in self._driver.core.instances:
-                        with self._driver.turn() as now:
-                            self._driver.event(key, event, now)
+                case Ping(link, neighbours):
+                    self._transport.ping(link, neighbours)
                 case Deliver(key, advert, source):
                     self._driver.on_copy(key, advert, source)
                 case _:
-                    assert_never(effect)
+                    self._driver.execute([effect], self._driver.now)

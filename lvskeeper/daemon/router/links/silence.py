@@ -86,7 +86,7 @@ class Silence:
                 if member.waits_for_group and last[served] - received > member.master_down:
                     self._waiting.add(member.key)
                     if member.key in before:
-                        source = format_address(runtimes[served.key].history.last_sender)
+                        source = format_address(runtimes[served.key].last_sender)
                         why = f"{served.spec.name} in its sync group gets adverts from {source}"
                         yield member.key, self._missing_adverts(member.key, why)
 
@@ -128,37 +128,40 @@ class Silence:
                 link.name,
                 not link.failed,
                 tuple(name for name in names.values() if (link.name, name) in self._findings),
-                None if link.answered == -inf else now - link.answered,
+                None if link.any.answered == -inf else now - link.any.answered,
             )
             for link in watch.links.values()
         )
 
     def notes(self, key: InstanceKey, now: float) -> Iterator[str]:
         """Yield what ``watch_links`` knows about the instance *key*."""
-        if (watch := self._watch) is None or (unit := watch.units.get(key)) is None:
+        if (watch := self._watch) is None or (evidence := watch.evidence.get(key)) is None:
             return
         peers = {peer.node: peer for peer in watch.peers.alive(now)}
         for node, name in watch.spec.names.items():
             if (peer := peers.get(node)) is None:
-                yield self._no_heartbeats(name)
-            elif peer.report(watch.numbers[key], now) is None:
-                yield f"{name} has no instance with this VRID and these addresses"
+                yield self._no_heartbeats(name, now)
+            elif peer not in (rival.peer for rival in watch.rivals(key, now)):
+                yield f"{name} has no instance with this VRID, on this link or with these addresses"
             else:
-                links = watch.links_of(unit.links)
+                links = watch.links_of(evidence.unit.links)
                 silent = [link for link in links if peer in _silent_peers(watch, link, now)]
-                if working := [link.name for link in links if link.up and link not in silent]:
+                passing = (link for link in links if link.up and link.name in peer.echoes)
+                if working := [link.name for link in passing if link not in silent]:
                     yield f"heartbeats pass to and from {name} on {in_words(working)}"
                 for link in silent:
                     result = _result(watch, link, peer, now)
                     yield f"no heartbeats pass to and from {name} on {link.name}: {result}"
-        comparison = watch.comparisons[unit]
-        if comparison.fault and not any(link.failed for link in watch.links_of(unit.links)):
-            left = format_duration(round(max(0.0, comparison.returns_at - now)))
-            yield f"its links work again; it stays impaired for {left}, in case one flaps"
+        left = evidence.comparison.returns_at - now
+        if left > 0 and all(link.is_whole for link in watch.links_of(evidence.unit.links)):
+            wait = format_duration(round(left))
+            yield f"its links work again; it leaves a working master alone for {wait} more"
+        if not evidence.vouches:
+            yield "nothing shows that it can serve, so copies of its adverts hold no peer back"
 
-    def _no_heartbeats(self, name: str) -> str:
+    def _no_heartbeats(self, name: str, now: float) -> str:
         cause = "it is down, runs keepalived or an older lvskeeper, or lacks the keyword"
-        if self.heartbeats is not None and self.heartbeats.unsigned:
+        if self.heartbeats is not None and now - self.heartbeats.unsigned_at < REPORT_DELAY:
             cause += "; heartbeats with another token have arrived"
         return f"no heartbeat comes from {name}, so VRRP alone decides: {cause}"
 
@@ -177,11 +180,15 @@ def _silent_peers(watch: "LinkWatch", link: "Link", now: float) -> list["Peer"]:
 
 def _result(watch: "LinkWatch", link: "Link", peer: "Peer", now: float) -> str:
     """Return what the tests of both directors have shown."""
-    numbers = (
-        watch.numbers[unit.members[0]] for unit in watch.spec.units if link.name in unit.links
-    )
-    report = next(filter(None, (peer.report(number, now) for number in numbers)), None)
-    name, fails = watch.spec.names[peer.node], report is not None and report[0].failed
+    keys = (unit.members[0] for unit in watch.spec.units if link.name in unit.links)
+    rivals = (rival for key in keys for rival in watch.rivals(key, now) if rival.peer is peer)
+    theirs, name = next((rival.reported for rival in rivals), None), watch.spec.names[peer.node]
+    reach = theirs.detail.condition.reach if theirs and theirs.detail else None
+    fails = reach.lost_links if reach else theirs and theirs.report.failed
     if link.failed:
         return "neither gets an answer there" if fails else "this director gets no answer there"
-    return f"{name} gets no answer there" if fails else "both get answers from other machines"
+    if fails:
+        return f"{name} gets no answer there"
+    if reach and link.gateways and link.has_lost_gateway is not bool(reach.lost_gateways):
+        return f"{'this director' if link.has_lost_gateway else name} does not reach the gateway"
+    return "both get answers from other machines" if link.neighbours else "no neighbour is known"

@@ -1,20 +1,23 @@
 """The ways of heartbeats and probes: their sockets, links, peers and neighbours."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Iterator
+import contextlib
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import chain, cycle, filterfalse, islice
 from typing import Final, final
 
 from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS
-from lvskeeper.core.vrrp.links.watch import OTHER_WAYS
+from lvskeeper.core.vrrp.links.sender import OTHER_WAYS
 from lvskeeper.daemon.router.tracking.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 from lvskeeper.kernel.network.heartbeat_sockets import DatagramSocket, FrameSocket
+from lvskeeper.kernel.network.ip_signs import Pinger, TrafficTap
 from lvskeeper.kernel.network.link_prober import LinkProber
 from lvskeeper.kernel.network.neighbour_table import recent_neighbours
-from lvskeeper.units import Address, parse_address
+from lvskeeper.units import NO_ADDRESS, Address, parse_address
 
 MAX_SURVEYED: Final = 8
 """Links whose neighbours one survey reads; more of them take turns."""
@@ -25,18 +28,24 @@ _FAR_AWAY: Final = tuple(map(parse_address, ("198.18.0.0", "2001:2::")))
 
 @final
 class Transport:
-    """Calls *on_message* with each message and its link. It sends nothing before :meth:`open`."""
+    """Calls *on_message* with each message, its link, and whether it came as UDP.
 
-    def __init__(self, links: LinkTable, on_message: Callable[[bytes, str], None]) -> None:
+    It sends nothing before :meth:`open`, and nothing on a port of a bridge or a bond: no answer
+    would be delivered there, and a switch would learn the bond's MAC address on an unused port.
+    """
+
+    def __init__(self, links: LinkTable, on_message: Callable[[bytes, str, bool], None]) -> None:
         self._table: Final = links
         self._on_message: Final = on_message
         self._loop: Final = asyncio.get_running_loop()
         self._routes: Final = RouteClient()
         self._frames: FrameSocket | None = None
         self._prober: LinkProber | None = None
+        self._pinger: Pinger | None = None
+        self._taps: dict[str, TrafficTap] = {}
         self._datagrams: dict[int, DatagramSocket] = {}
         """By the length of their addresses."""
-        self._port = 0
+        self._port, self._own = 0, NO_ADDRESS
         self._watched: dict[str, None] = {}
         self._turns: Iterator[str] = iter(())
         self._virtual: frozenset[Address] = frozenset()
@@ -47,9 +56,10 @@ class Transport:
 
     def configure(self, spec: RouterSpec, config: WatchConfig) -> None:
         """Use the links and peers of *config*."""
-        if config.port != self._port:
+        if (config.port, config.address, config.peers) != (self._port, self._own, (*self._peers,)):
             self._close_datagrams()
-        self._port = config.port
+        self._close_taps(())
+        self._port, self._own = config.port, config.address
         self._watched = {name: None for unit in config.spec.units for name in unit.links}
         self._turns = cycle(self._watched)
         self._virtual = frozenset(
@@ -65,10 +75,12 @@ class Transport:
                 self._frames = FrameSocket()
                 self._loop.add_reader(self._frames, self._read_frames)
             self._prober = self._prober or LinkProber()
+            self._pinger = self._pinger or Pinger()
             what = f"UDP port {self._port}"
             for size in {len(address) for address in self._peers} - self._datagrams.keys():
                 made = self._datagrams[size] = DatagramSocket(size, self._port)
                 self._loop.add_reader(made, self._read_datagrams, made)
+                made.admit(self._peers, self._own)
         except OSError as error:
             message = f"cannot open {what} for heartbeats: {error.strerror}"
             hint = "lvskeeper retries every second; `ss -ulpn` shows which program has a port"
@@ -79,9 +91,11 @@ class Transport:
         if self._frames is not None:
             self._loop.remove_reader(self._frames)
             self._frames.close()
-        if self._prober is not None:
-            self._prober.close()
-        self._frames = self._prober = None
+        for prober in (self._prober, self._pinger):
+            if prober is not None:
+                prober.close()
+        self._frames = self._prober = self._pinger = None
+        self._close_taps(())
         self._close_datagrams()
         self._routes.close()
 
@@ -90,6 +104,15 @@ class Transport:
             _, sock = self._datagrams.popitem()
             self._loop.remove_reader(sock)
             sock.close()
+
+    def _close_taps(self, kept: Collection[str]) -> None:
+        for name, tap in [*self._taps.items()]:
+            if name not in kept or self._table.name(tap.index) != name:
+                self._taps.pop(name).close()
+
+    def _usable(self, name: str) -> Link | None:
+        link = self._table.link(name)
+        return None if link is None or link.is_port else link
 
     def link_states(self) -> dict[str, bool]:
         """Return whether each link is up; without those that have no neighbours, such as ``lo``."""
@@ -100,8 +123,8 @@ class Transport:
             if link is None or (len(link.mac) == 6 and any(link.mac) and link.kind != "dummy")
         }
 
-    def survey(self) -> Iterator[tuple[str, list[Address]]]:
-        """Follow the routes to the peers; yield neighbours of some links, the gateways first.
+    def survey(self) -> Iterator[tuple[str, list[Address], list[Address]]]:
+        """Follow the routes to the peers; yield some links with their neighbours and gateways.
 
         Raises :class:`OperatorError`.
         """
@@ -117,13 +140,16 @@ class Transport:
                 recent = recent_neighbours(link.index, 2 * MAX_NEIGHBOURS)
                 found = chain(routed, filterfalse(_is_link_local, recent))
                 unusable = self._virtual.union(_FAR_AWAY)
-                yield name, [address for address in found if address not in unusable]
+                defaults = (hops[far][0] for far in _FAR_AWAY if hops[far][1] == link.index)
+                gateways = [address for address in defaults if address not in unusable]
+                yield name, [address for address in found if address not in unusable], gateways
 
     def send(self, data: bytes, link: str) -> None:
         """Send *data* over *link*, and to each peer that is reached through it."""
         if self._frames is not None:
             for device in self._other_devices if link == OTHER_WAYS else (link,):
-                self._frames.send(data, device)
+                if self._usable(device):
+                    self._frames.send(data, device)
         for peer, way in self._peers.items():
             if way == link and (sock := self._datagrams.get(len(peer))) is not None:
                 sock.send(data, peer)
@@ -138,15 +164,15 @@ class Transport:
         for data, device in self._frames.drain() if self._frames else ():
             # A virtual device gets a copy of each broadcast on the interface below it.
             if device in self._watched or device in self._other_devices:
-                self._on_message(data, device)
+                self._on_message(data, device, False)
 
     def _read_datagrams(self, sock: DatagramSocket) -> None:
         for data, source in sock.drain():
-            self._on_message(data, self._peers.get(source, OTHER_WAYS))
+            self._on_message(data, self._peers.get(source, OTHER_WAYS), True)
 
     def probe(self, name: str, neighbours: Iterable[Address]) -> None:
         """Ask for the MAC addresses of *neighbours* on the link *name*."""
-        if self._prober is not None and (link := self._table.link(name)) is not None:
+        if self._prober is not None and (link := self._usable(name)) is not None:
             source = self._table.source(name, 4, self._virtual)
             for neighbour in neighbours:
                 if len(neighbour) in {4, 16} and not self._table.has(neighbour):
@@ -155,6 +181,27 @@ class Transport:
     def answers(self) -> Iterator[tuple[str, Address]]:
         """Yield the neighbours that have answered, each after its link."""
         return self._prober.answers() if self._prober else iter(())
+
+    def ping(self, name: str, neighbours: Iterable[Address]) -> None:
+        """Send an echo request to *neighbours* on the link *name*."""
+        if self._pinger is not None and (link := self._usable(name)) is not None:
+            for neighbour in neighbours:
+                if not self._table.has(neighbour):
+                    self._pinger.probe(link, neighbour)
+
+    def ping_answers(self) -> Iterator[tuple[str, Address]]:
+        """Yield the neighbours that have answered a ping, each after its link."""
+        return self._pinger.answers() if self._pinger else iter(())
+
+    def traffic(self, names: Collection[str]) -> Iterator[tuple[str, bool, bool]]:
+        """Watch the links *names*; yield whether packets of virtual addresses arrived, and left."""
+        self._close_taps(names)
+        for name in names:
+            if name not in self._taps and (link := self._usable(name)) is not None:
+                with contextlib.suppress(OSError):  # then there is no evidence
+                    self._taps[name] = TrafficTap(link, self._virtual)
+        for name, tap in self._taps.items():
+            yield name, *tap.read()
 
 
 def _is_link_local(address: Address) -> bool:

@@ -181,6 +181,8 @@ CASES: list[tuple[State, ev.Event, State, list[Any]]] = [
     (F, ev.Resumed(), F, []),
     (F, ev.LoopStalled(3), F, []),
     (F, ev.Reconfigured(spec(), GOOD), F, []),
+    *((state, ev.Compared(None), state, []) for state in State),
+    (B, ev.Advanced(0.0), B, []),
 ]
 
 
@@ -221,6 +223,7 @@ def test_what_is_illegal() -> None:
         ("FAULT", "Started"), ("FAULT", "TimerFired"), ("FAULT", "TakeOver"),
         ("FAULT", "StandBack"), ("FAULT", "Offered"),
         *((state, "AddressesElsewhere") for state in ("INIT", "MASTER", "FAULT")),
+        *((state, "Advanced") for state in ("INIT", "MASTER", "FAULT")),
         *((state, "Postponed") for state in ("INIT", "MASTER", "FAULT")),
     }  # fmt: skip
 
@@ -235,7 +238,9 @@ def test_an_illegal_event_raises_and_changes_nothing(state: State, kind: Any) ->
     before = snapshot(vi)
     with pytest.raises(IllegalTransitionError, match=f"{kind.__name__} in state {state.value}"):
         vi.on(
-            kind(0.0) if kind in {ev.Offered, ev.AddressesElsewhere, ev.Postponed} else kind(),
+            kind(0.0)
+            if kind in {ev.Offered, ev.AddressesElsewhere, ev.Postponed, ev.Advanced}
+            else kind(),
             1000.0,
         )
     assert snapshot(vi) == before

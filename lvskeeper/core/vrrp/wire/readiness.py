@@ -1,4 +1,4 @@
-"""Whether a peer is ready to take over: the question, its answer, and the verdict.
+"""Whether a peer is ready to take over: the question, and its answer.
 
 Both are MessagePack arrays in a :mod:`~lvskeeper.core.vrrp.wire.peer_message`. Later versions may
 append fields.
@@ -10,11 +10,13 @@ from zlib import crc32
 
 from msgspec import Struct
 
+from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.wire.service_report import number_of
-from lvskeeper.units import format_count
+from lvskeeper.units import Address, format_count
 
 MAX_LISTED: Final = 120
 """Virtual servers that an answer lists. Of more, it has only their number and a checksum."""
+MAX_EXCLUDED: Final = 8
 MAX_TEXT: Final = 240
 """Bytes of a text in an answer."""
 MAX_NAMED: Final = 3
@@ -62,6 +64,12 @@ class Answer(Struct, frozen=True, array_like=True):
     lowered: bool
     """Whether a tracked object has failed, and lowers the priority."""
     services: Services | None = None
+    condition: Condition | None = None
+    """``None`` from a version that has only the fields above."""
+    failures: str = ""
+    """The tracked objects that lower its priority."""
+    excluded: tuple[int, ...] = ()
+    """Some of its addresses that adverts do not list, by :func:`numbers_of`."""
 
 
 def shortened(text: str) -> str:
@@ -69,15 +77,9 @@ def shortened(text: str) -> str:
     return text.encode()[:MAX_TEXT].decode(errors="ignore")
 
 
-def successor(answers: Iterable[Answer], instance: int) -> Answer | None:
-    """Return the answer of the peer that would take over; with its problem, if all have one."""
-    checked = (
-        answer
-        if answer.instance == instance
-        else Answer(answer.serial, answer.name, instance, 0, "has other addresses", lowered=False)
-        for answer in answers
-    )
-    return max(checked, key=lambda answer: (not answer.problem, answer.priority), default=None)
+def numbers_of(addresses: Iterable[Address]) -> frozenset[int]:
+    """Return the numbers that stand for *addresses* in an answer."""
+    return frozenset(map(crc32, addresses))
 
 
 def missing_services(own: Collection[str], name: str, theirs: Services) -> Iterator[str]:

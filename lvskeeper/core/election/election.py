@@ -1,0 +1,386 @@
+"""Gathers the conditions of this director and its peers, and gives them to the instances.
+
+The router process uses it like this::
+
+    election.on_effect(effect, now)                    # for each report of the state machines
+    apply(election.on_timer(now))                      # election.wake_at is reached
+    apply(election.on_due(key, now, answered=...))     # a take-over is due
+    apply(election.on_message(key, message, source, now))
+
+The instances compare the conditions themselves (:mod:`~lvskeeper.core.vrrp.machine.precedence`),
+so that a recording has all that a decision depends on.
+"""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from math import inf
+from typing import TYPE_CHECKING, Final, final
+
+import msgspec
+from msgspec.structs import replace
+
+from lvskeeper.core.election import effects as out
+from lvskeeper.core.election.fitness import Facts, Health, problem_of
+from lvskeeper.core.election.handover import Handover
+from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Inquiry
+from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
+from lvskeeper.core.election.waits import Delay, Waiting
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.machine.router import Apply, Router
+from lvskeeper.core.vrrp.order import Condition, Criterion, Proof, Standing
+from lvskeeper.core.vrrp.states import MUTE, State
+from lvskeeper.core.vrrp.tracking.priority import TrackId
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.wire import peer_message as wire
+from lvskeeper.core.vrrp.wire import readiness
+from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services
+from lvskeeper.units import Address, format_address
+
+if TYPE_CHECKING:
+    from lvskeeper.core.vrrp.links import watch as links
+
+STRANGER_INTERVAL: Final = 10.0
+"""Seconds between two questions to a master that has turned out to belong to another pair."""
+_NOW: Final = 0.0
+_REVIEWED: Final = (fx.StateChanged, fx.PriorityChanged, fx.FaultsChanged, fx.ImpairmentsChanged)
+
+
+@final
+class _Seat:
+    """What the election knows of one instance."""
+
+    def __init__(self) -> None:
+        self.waiting: Final = Waiting()
+        self.handover: Handover | None = None
+        self.excluded: frozenset[int] = frozenset()
+        self.wait = self.reported = self.failures = ""
+        self.peers: set[Address] = set()
+        """Routers that have shown excluded addresses of this instance."""
+        self.stranger_queried = -inf
+
+
+@final
+class Election:
+    """The election on the director *name*; *sender* is a random number for its messages."""
+
+    def __init__(self, name: str, sender: bytes) -> None:
+        self._name: Final = name
+        self._router = Router(())
+        self.inquiry: Final = Inquiry(sender)
+        self.peers: Final = PeerConditions(self.inquiry)
+        self.mute: Final[set[InstanceKey]] = set()
+        """The instances whose last advert could not be sent to any destination."""
+        self._facts = Facts()
+        self._seats: dict[InstanceKey, _Seat] = {}
+        self._own: dict[InstanceKey, Condition] = {}
+        self._changed: set[InstanceKey] = set()
+        self._active: set[InstanceKey] = set()
+        """The instances that ask for the conditions of their peers."""
+        self._stopped: set[InstanceKey] = set()
+        self._is_published = False
+        self._tick = inf
+        self._services_queried = -inf
+
+    @property
+    def watch(self) -> "links.LinkWatch | None":
+        """The evidence of ``watch_links``, if the file has the keyword."""
+        return self.peers.watch
+
+    # -- inputs that only change conditions
+
+    def follow(self, router: Router, excluded: Mapping[InstanceKey, Iterable[Address]]) -> None:
+        """Continue with the instances of *router*; adverts do not list the *excluded* addresses."""
+        self._router = router
+        self._seats = {key: self._seats.get(key) or _Seat() for key in router.instances}
+        for key, seat in self._seats.items():
+            seat.excluded = readiness.numbers_of(excluded.get(key, ()))
+        self._own = {key: own for key, own in self._own.items() if key in self._seats}
+        self._active.intersection_update(self._seats)
+        self.mute.intersection_update(self._seats)
+        self._changed, self._is_published = set(self._seats), False
+
+    def follow_links(self, watch: "links.LinkWatch | None") -> None:
+        """Use the evidence of *watch* from now on."""
+        self.peers.watch, self._changed, self._is_published = watch, set(self._seats), False
+
+    def on_facts(self, facts: Facts) -> None:
+        """Note what the machine and the IPVS process say."""
+        if facts != self._facts:
+            self._facts, self._changed = facts, set(self._seats)
+
+    def on_status(self, track: TrackId) -> None:
+        """Note a new status of *track*, which may change a condition and no priority."""
+        for key, instance in self._router.instances.items():
+            losses = instance.verdict.losses
+            if self._seats[key].failures or any(term.id == track for term in losses):
+                self._changed.add(key)
+
+    def on_effect(self, effect: fx.Effect, now: float) -> None:
+        """Note what a state machine has reported."""
+        if not isinstance(effect, _REVIEWED) or (seat := self._seats.get(effect.key)) is None:
+            return
+        self._changed.add(effect.key)
+        if isinstance(effect, fx.StateChanged):
+            seat.waiting.on_change(effect, now)
+            if seat.handover is not None and effect.key in self._router.instances:
+                seat.handover.on_change(self._router.instances[effect.key], effect, now)
+
+    def set_orders(self, unchecked: Mapping[InstanceKey, bool]) -> None:
+        """Hand over exactly these instances, each with whether no peer had answered."""
+        for key, seat in self._seats.items():
+            if (seat.handover.unchecked if seat.handover else None) != unchecked.get(key):
+                seat.handover = Handover(unchecked=unchecked[key]) if key in unchecked else None
+                self._changed.add(key)
+
+    def leave(self, keys: Iterable[InstanceKey], now: float) -> None:
+        """Let the masters among *keys*, which have just got an order, give up their role."""
+        for key in keys:
+            if (old := self._seats[key].handover) is not None:
+                new = self._seats[key].handover = Handover(unchecked=old.unchecked)
+                peers = self.peers.published(key, self._own.get(key, Condition()), now)
+                new.begin(self._router.instances[key], peers)
+                self._changed.add(key)
+
+    def stop(self, keys: Iterable[InstanceKey]) -> None:
+        """Publish that *keys* have resigned, although they still keep their addresses."""
+        self._stopped.update(keys)
+        self._changed.update(self._stopped.intersection(self._seats))
+
+    # -- inputs with effects
+
+    @property
+    def wake_at(self) -> float:
+        """When :meth:`on_timer` is due."""
+        return _NOW if self._changed else self._tick
+
+    def on_timer(self, now: float) -> list[out.Effect]:
+        """Give the instances what has changed, and ask the peers once a second."""
+        if now < self._tick:
+            return self.review(now)
+        self._changed |= self._active
+        effects, self._tick = self.review(now), inf
+        if self._active:
+            self._tick = now + QUESTION_INTERVAL
+            effects += self._poll(self._active, now)
+        return effects
+
+    def on_beat(self, now: float) -> "list[out.Effect | links.Effect]":
+        """Test the links, and send the heartbeats."""
+        if (watch := self.watch) is None:
+            return []
+        effects: list[out.Effect | links.Effect] = [*watch.test(self._router, self.mute, now)]
+        self._is_published = self._is_published and not watch.changed
+        self._changed |= watch.changed
+        watch.changed.clear()
+        effects += self.review(now)
+        effects += watch.report(None if self._is_published else self._own, now)
+        self._is_published = True
+        return effects
+
+    def on_last_beat(self, now: float) -> "list[links.Effect]":
+        """Return the heartbeats of a director whose instances have stopped."""
+        return [*self.watch.report(self._own, now)] if self.watch else []
+
+    def on_advert(self, key: InstanceKey, priority: int) -> list[out.Effect]:
+        """Handle an advert for an instance that cannot send its own, before the instance does."""
+        if priority and key in self.mute and self._router.instances[key].state is State.MASTER:
+            # The other master gets no adverts from here and will never yield, so this one must.
+            return [Apply(key, ev.Faulted(MUTE))]
+        return []
+
+    def on_due(self, key: InstanceKey, now: float, *, answered: bool = False) -> list[out.Effect]:
+        """Delay the take-over of *key* if necessary; call :meth:`review` first.
+
+        *answered* says whether a machine has answered the last :class:`~.effects.ProbeAddress`.
+        """
+        instance, seat = self._router.instances[key], self._seats[key]
+        if instance.state is not State.BACKUP or instance.installing or instance.deadline() > now:
+            return []
+        found = self.watch.postpone(instance, now) if self.watch else None
+        before, links = seat.waiting.delayed_for(now), Delay(*found) if found else None
+        delay = seat.waiting.delay(instance, self._facts, now, links=links, answered=answered)
+        if delay is None:
+            return []
+        effects: list[out.Effect] = [Apply(key, ev.Postponed(delay.until))]
+        effects += [out.Waits(key, delay.reason)] * (delay.reason not in {"", before})
+        return effects + [out.ProbeAddress(key)] * delay.probes
+
+    def on_message(
+        self, key: InstanceKey, message: wire.PeerMessage, source: Address, now: float
+    ) -> list[out.Effect]:
+        """Handle a question or an answer; ignore what cannot be read."""
+        if message.sender == self.inquiry.sender or key not in self._seats:
+            return []
+        try:
+            if message.kind == wire.QUESTION:
+                question = msgspec.msgpack.decode(message.content, type=Question)
+                return self._on_question(key, message, question, now)
+            answer = msgspec.msgpack.decode(message.content, type=Answer)
+        except msgspec.DecodeError:
+            return []
+        if self.inquiry.on_answer(key, source, answer, now):
+            seat = self._seats[key]
+            if not seat.excluded.isdisjoint(answer.excluded):
+                seat.peers.add(source)
+            if self.watch is not None:
+                self.watch.on_peer_answer(key, now)
+            self._changed |= self._active if answer.services else {key}
+        return []
+
+    def _on_question(
+        self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
+    ) -> list[out.Effect]:
+        effects = self.review(now)
+        self.inquiry.on_question(key, message, question, now)
+        if question.with_services:
+            return [*effects, out.NeedServices()]
+        return [*effects, *self.inquiry.answer(key, self._answer(key), now, message.sender)]
+
+    def on_services(self, names: Collection[str], problem: str, now: float) -> list[out.Effect]:
+        """Handle what the IPVS process serves, and why it may lose connections."""
+        self.peers.served = Served(names, problem, now)
+        self._changed |= self._active
+        effects = self.review(now)
+        answers = {key: self._answer(key) for key in self.inquiry.waiting if key in self._seats}
+        return [*effects, *self.inquiry.answer_fully(answers, Services.of(names, problem))]
+
+    def on_stranger(self, key: InstanceKey, source: Address, now: float) -> list[out.Effect]:
+        """Ask whether a master with other addresses has the same excluded ones."""
+        seat, has_answered = self._seats[key], source in self.inquiry.answers(key, now)
+        pause = STRANGER_INTERVAL if has_answered else QUESTION_INTERVAL / 2
+        if not seat.excluded or now < seat.stranger_queried + pause:
+            return []
+        seat.stranger_queried = now
+        return [*self.inquiry.query([key], now)]
+
+    def query(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
+        """Ask the peers for their conditions, for a command or a stop."""
+        return [*self.inquiry.query(keys, now, old_too=keys)]
+
+    # -- what others ask
+
+    def known_peers(self, key: InstanceKey) -> Collection[Address]:
+        """Return the routers that belong to the pair, whatever addresses their adverts list."""
+        return self._seats[key].peers
+
+    def defends(self, key: InstanceKey) -> bool:
+        """Return False if another machine that claims the addresses may be right to do so."""
+        evidence = self.watch.evidence.get(key) if self.watch else None
+        return evidence.vouches if evidence and evidence.ip_test else key not in self.mute
+
+    def up_since(self, key: InstanceKey) -> float | None:
+        """Return when the instance *key* left INIT or FAULT."""
+        return self._seats[key].waiting.up_since
+
+    def wait_of(self, key: InstanceKey, now: float) -> str:
+        """Return why the backup *key* does not take over, although VRRP would."""
+        instance, seat = self._router.instances[key], self._seats[key]
+        if instance.state is not State.BACKUP:
+            return ""
+        if instance.overdue == inf:
+            return seat.waiting.delayed_for(now)
+        criterion = Criterion.HANDED_OVER if seat.handover else Criterion.PROOF
+        return seat.wait or f"it {criterion.value}"
+
+    def doubts(self, keys: Iterable[InstanceKey], since: float, now: float) -> list[Doubt]:
+        """Return what speaks against a handover of *keys*; call :meth:`review` first."""
+        instances = self._router.instances
+        found = (self.peers.doubt(instances[key], self._own[key], since, now) for key in keys)
+        return [*filter(None, found)]
+
+    # -- conditions
+
+    def review(self, now: float) -> list[out.Effect]:
+        """Give the instances the conditions that have changed."""
+        effects: list[out.Effect] = []
+        changed, self._changed = self._changed, set()
+        done: set[InstanceKey] = set()
+        before = set(self._active)
+        for key in sorted(changed.intersection(self._seats)):
+            if key not in done:
+                members = self._router.unit(key)
+                done.update(member.key for member in members)
+                effects += self._review_unit(members, now)
+        if new := self._active - before:
+            effects += self._poll(new, now)
+            self._tick = min(self._tick, now + QUESTION_INTERVAL)
+        return effects
+
+    def _review_unit(self, members: tuple[Instance, ...], now: float) -> Iterator[out.Effect]:
+        health, first = Health.of(members), members[0]
+        evidence = self.watch.evidence.get(first.key) if self.watch else None
+        waits = [self._seats[member.key].waiting.reason(self._facts, now) for member in members]
+        wait = next(filter(None, waits), "") or (evidence.findings.wait if evidence else "")
+        order = self._seats[first.key].handover
+        shared = Condition(
+            master=first.state is State.MASTER,
+            able=health.able and first.key not in self._stopped,
+            impaired=health.impaired,
+            lowered=health.lowered,
+            leaving=order is not None and order.leaving,
+            handed_over=order is not None,
+        )
+        shared = replace(shared, waits=bool(wait or health.starting) and not shared.master)
+        lost = ""
+        if evidence is not None:
+            reach, proof, lost, _ = evidence.findings
+            shared = replace(shared, reach=reach, proof=proof)
+        for member in members:
+            key, seat = member.key, self._seats[member.key]
+            own = replace(shared, source=member.source, priority=member.verdict.priority.total)
+            yield from self._report_wait(member, wait, now)
+            is_new = (own, health.failures) != (self._own.get(key), seat.failures)
+            self._own[key], seat.failures = own, health.failures
+            if is_new:
+                self._is_published = False
+                if self.inquiry.is_followed(key, now):
+                    yield from self.inquiry.answer(key, self._answer(key), now)
+            is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
+            asks = own.able and (is_low or (own.waits and bool(wait)))
+            (self._active.add if asks else self._active.discard)(key)
+            standing = None
+            if asks or evidence is not None:
+                peers = self.peers.compared(member, own, seat.handover, now)
+                standing = Standing(own, peers, lost * (member is first))
+            if standing != member.standing:
+                yield Apply(key, ev.Compared(standing))
+
+    def _report_wait(self, instance: Instance, wait: str, now: float) -> Iterator[out.Effect]:
+        key, seat = instance.key, self._seats[instance.key]
+        is_overdue = instance.overdue <= now
+        if is_overdue and seat.wait and not wait and seat.waiting.lacking and not seat.handover:
+            yield out.WaitExpired(key, seat.waiting.lacking)
+        seat.wait = wait if instance.state is not State.MASTER else ""
+        is_kept = is_overdue and bool(wait or seat.handover or self._own[key].is_kept_back)
+        before, seat.reported = seat.reported, self.wait_of(key, now) if is_kept else ""
+        if seat.reported not in {"", before} and (wait or seat.handover or not before):
+            yield out.Waits(key, seat.reported)
+
+    def _poll(self, keys: Collection[InstanceKey], now: float) -> Iterator[out.Effect]:
+        kept = {key for key in keys if self._own[key].is_kept_back}
+        yield from self.inquiry.query(sorted(keys), now, old_too=kept)
+        returning = [
+            key
+            for key in sorted(kept)
+            if (own := self._own[key]).handed_over and own.master and not own.leaving
+            if any(not last.answer.problem for last in self.inquiry.answers(key, now).values())
+        ]
+        if returning and now - self._services_queried >= 0.9 * SERVICES_INTERVAL:
+            self._services_queried = now
+            yield from self.inquiry.query_services(returning, now)
+
+    def _answer(self, key: InstanceKey) -> Answer:
+        instance, seat, own = self._router.instances[key], self._seats[key], self._own[key]
+        problem = problem_of(instance, seat.wait, handed_over=own.handed_over)
+        return Answer(
+            0,
+            f"{self._name} ({format_address(instance.source)})",
+            instance.spec.number,
+            instance.priority,
+            readiness.shortened(problem),
+            bool(own.lowered),
+            condition=own,
+            failures=readiness.shortened(seat.failures),
+            excluded=tuple(sorted(seat.excluded))[: readiness.MAX_EXCLUDED],
+        )

@@ -1,0 +1,97 @@
+"""Whether this director is well: the one answer that its condition and all its messages have."""
+
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple, final
+
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+
+FULL: Final = "its conntrack table is full"
+STARTING: Final = "is still starting"
+IN_FAULT: Final = "is in FAULT"
+IMPAIRED: Final = "is impaired"
+HANDED_OVER: Final = "is handed over itself; run `lvskeeper handover --cancel` there"
+"""These four begin the problems in answers. Older versions have no other way to say them."""
+
+_DERIVED: Final = frozenset({
+    FaultKind.SILENT_LINK, FaultKind.UNUSABLE_LINK, FaultKind.NO_IP, FaultKind.HANDOVER,
+    FaultKind.GROUP, FaultKind.GROUP_IMPAIRED,
+})  # fmt: skip
+"""Faults that follow from the order, or repeat the fault of another member."""
+
+
+@final
+class Facts(NamedTuple):
+    """What the machine and the IPVS process say of this director."""
+
+    conntrack_full: bool = False
+    shortage: str = ""
+    """The resource that its checks lack."""
+    lacks_connections: bool = False
+    orders_at: float | None = float("inf")
+    """When it last compared the operators' orders with its peers; infinite if it needs none."""
+
+    @property
+    def problem(self) -> str:
+        """Why it should not replace a master that works, however long that takes."""
+        if self.conntrack_full:
+            return FULL
+        return self.shortage and f"its checks cannot run: {self.shortage}"
+
+    def lacking(self, recovered_at: float) -> str:
+        """Return what it lacks of the master; orders may have been given during a fault."""
+        has_orders = self.orders_at is not None and self.orders_at >= recovered_at
+        return " and ".join(
+            ["connections"] * self.lacks_connections + ["orders"] * (not has_orders)
+        )
+
+
+@final
+class Health(NamedTuple):
+    """The state of a unit, apart from its links, waits and orders."""
+
+    able: bool
+    impaired: bool
+    starting: bool
+    lowered: int
+    failures: str
+    """The tracked objects that lower its priority."""
+
+    @classmethod
+    def of(cls, members: Sequence[Instance]) -> "Health":
+        """Return the health of the unit with *members*."""
+        able, impaired = True, False
+        for member in members:
+            able = able and member.state is not State.INIT
+            if member.state is State.FAULT:
+                able = able and not (_own(member.blocking) or member.verdict.pending)
+            impaired = impaired or _own(member.impairments)
+        # A group is also in FAULT if the kernel refuses the addresses of all members.
+        stuck = all(
+            member.state is State.FAULT
+            and not any(fault.kind is FaultKind.UNUSABLE_LINK for fault in member.faults)
+            for member in members
+        )
+        losses = {term.id: term.value for member in members for term in member.verdict.losses}
+        starting = any(member.verdict.waiting for member in members)
+        names = ", ".join(dict.fromkeys(map(str, losses)))
+        return cls(able and not stuck, impaired, starting, sum(losses.values()), names)
+
+
+def problem_of(instance: Instance, wait: str, *, handed_over: bool) -> str:
+    """Return why *instance* should not be master, as a clause without subject."""
+    if instance.state is State.INIT or instance.verdict.waiting:
+        return STARTING
+    if instance.blocking:
+        return f"{IN_FAULT}: {_listed(instance.blocking)}"
+    if faults := [fault for fault in instance.impairments if fault.kind is not FaultKind.HANDOVER]:
+        return f"{IMPAIRED}: {_listed(faults)}"
+    return HANDED_OVER if handed_over else wait and f"is not ready: {wait}"
+
+
+def _own(faults: Iterable[Fault]) -> bool:
+    return any(fault.kind not in _DERIVED for fault in faults)
+
+
+def _listed(faults: Iterable[Fault]) -> str:
+    return ", ".join(sorted(map(str, faults)))

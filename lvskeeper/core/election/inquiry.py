@@ -1,0 +1,190 @@
+"""Asks the peers for their conditions, and answers their questions.
+
+A director asks only while its own condition could count against it, so a pair at its usual work
+sends nothing but adverts. While questions arrive, each change of the condition is sent at once.
+"""
+
+from collections.abc import Collection, Iterable, Iterator
+from itertools import count
+from math import inf
+from typing import Final, NamedTuple, final
+
+import msgspec
+
+from lvskeeper.core.election import fitness
+from lvskeeper.core.election.effects import NeedServices, SendMessage
+from lvskeeper.core.vrrp.order import Condition
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.wire import peer_message as wire
+from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services
+from lvskeeper.units import Address
+
+QUESTION_INTERVAL: Final = 1.0
+ANSWER_TIMEOUT: Final = 3.5
+"""Seconds for which an answer counts, and for which a question gets further answers."""
+SERVICES_INTERVAL: Final = 2.0
+SERVICES_TIMEOUT: Final = 5.0
+"""Seconds between two questions for the virtual servers, and for which their answers count."""
+MAX_PEERS: Final = 16
+
+
+@final
+class Answered(NamedTuple):
+    """The last answer of a peer."""
+
+    answer: Answer
+    condition: Condition
+    received: float
+
+
+class _Asker(NamedTuple):
+    question: Question
+    unsummed: bool
+    received: float
+
+
+@final
+class Inquiry:
+    """The questions and answers of one director; *sender* is its random number."""
+
+    def __init__(self, sender: bytes) -> None:
+        self.sender: Final = sender
+        self.services: Final[dict[Address, tuple[Services, float]]] = {}
+        """What each peer serves, and when it said so."""
+        self._serials: Final = count(int.from_bytes(sender) % 2**30)
+        self._open: dict[int, float] = {}
+        """When each recent question was sent."""
+        self._queried: Final[dict[InstanceKey, float]] = {}
+        self._answers: Final[dict[InstanceKey, dict[Address, Answered]]] = {}
+        self._askers: Final[dict[InstanceKey, dict[bytes, _Asker]]] = {}
+        self._waiting: dict[tuple[InstanceKey, bytes], _Asker] = {}
+        """The questions whose answers wait for the IPVS process."""
+
+    # -- own questions
+
+    def query(
+        self, keys: Iterable[InstanceKey], now: float, *, old_too: Collection[InstanceKey] = ()
+    ) -> Iterator[SendMessage]:
+        """Ask for the conditions of *keys*.
+
+        For the instances *old_too*, it repeats a question in the frame of older versions, unless a
+        newer peer has answered that it is well.
+        """
+        question = self._question(now, with_services=False)
+        for key in keys:
+            yield self._message(key, wire.QUESTION, question, unsummed=False)
+            is_repeated = now - self._queried.get(key, -inf) < 2 * QUESTION_INTERVAL
+            self._queried[key] = now
+            answers = (found.answer for found in self.answers(key, now).values())
+            is_enough = any(answer.condition and not answer.problem for answer in answers)
+            if is_repeated and key in old_too and not is_enough:
+                yield self._message(key, wire.QUESTION, question, unsummed=True)
+
+    def query_services(
+        self, keys: Iterable[InstanceKey], now: float
+    ) -> Iterator[SendMessage | NeedServices]:
+        """Ask each peer of *keys* once what it serves, and this director too."""
+        question = self._question(now, with_services=True)
+        ways = {
+            source: (key, found.answer.condition is None)
+            for key in keys
+            for source, found in self.answers(key, now).items()
+        }
+        if ways:
+            yield NeedServices()
+        for key, is_old in dict.fromkeys(ways.values()):
+            yield self._message(key, wire.QUESTION, question, unsummed=is_old)
+
+    def _question(self, now: float, *, with_services: bool) -> Question:
+        self._open = {
+            serial: sent for serial, sent in self._open.items() if now - sent <= SERVICES_TIMEOUT
+        }
+        question = Question(next(self._serials), with_services)
+        self._open[question.serial] = now
+        return question
+
+    def on_answer(self, key: InstanceKey, source: Address, answer: Answer, now: float) -> bool:
+        """Note *answer*; return False unless it belongs to a recent question of this director."""
+        if now - self._open.get(answer.serial, -inf) > SERVICES_TIMEOUT:
+            return False
+        found = self._answers[key] = self.answers(key, now)
+        if source in found or len(found) < MAX_PEERS:
+            found[source] = Answered(answer, answer.condition or _inferred(answer, source), now)
+            if answer.services is not None:
+                self.services[source] = answer.services, now
+        return True
+
+    def answers(self, key: InstanceKey, now: float) -> dict[Address, Answered]:
+        """Return the answers that count, by their sources."""
+        found = self._answers.get(key, {})
+        return {
+            source: last for source, last in found.items() if now - last.received <= ANSWER_TIMEOUT
+        }
+
+    # -- questions of the peers
+
+    def on_question(
+        self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
+    ) -> None:
+        """Note *question*, so that its sender gets this and further answers."""
+        askers = self._askers[key] = self._recent_askers(key, now)
+        if message.sender in askers or len(askers) < MAX_PEERS:
+            askers[message.sender] = asker = _Asker(question, message.unsummed, now)
+            if question.with_services:
+                self._waiting[key, message.sender] = asker
+
+    def is_followed(self, key: InstanceKey, now: float) -> bool:
+        """Return whether a peer follows the condition of *key*."""
+        return key in self._askers and bool(self._recent_askers(key, now))
+
+    def answer(
+        self, key: InstanceKey, answer: Answer, now: float, only: bytes | None = None
+    ) -> Iterator[SendMessage]:
+        """Send *answer* to the peers that follow the condition of *key*, or *only* to one."""
+        for sender, asker in self._recent_askers(key, now).items():
+            if only in {None, sender}:
+                yield self._reply(key, asker, answer)
+
+    def answer_fully(
+        self, answers: dict[InstanceKey, Answer], services: Services
+    ) -> Iterator[SendMessage]:
+        """Send the *answers* that have waited for the *services* of this director."""
+        waiting, self._waiting = self._waiting, {}
+        for (key, _), asker in waiting.items():
+            if key in answers:
+                yield self._reply(
+                    key, asker, msgspec.structs.replace(answers[key], services=services)
+                )
+
+    @property
+    def waiting(self) -> set[InstanceKey]:
+        """The instances whose answers wait for the IPVS process."""
+        return {key for key, _ in self._waiting}
+
+    def _recent_askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
+        found = self._askers.get(key, {})
+        return {
+            sender: last for sender, last in found.items() if now - last.received <= ANSWER_TIMEOUT
+        }
+
+    def _reply(self, key: InstanceKey, asker: _Asker, answer: Answer) -> SendMessage:
+        numbered = msgspec.structs.replace(answer, serial=asker.question.serial)
+        return self._message(key, wire.ANSWER, numbered, unsummed=asker.unsummed)
+
+    def _message(
+        self, key: InstanceKey, kind: int, content: Question | Answer, *, unsummed: bool
+    ) -> SendMessage:
+        data = msgspec.msgpack.encode(content)
+        return SendMessage(key, wire.PeerMessage(kind, self.sender, data, unsummed=unsummed))
+
+
+def _inferred(answer: Answer, source: Address) -> Condition:
+    """Return the condition of a version that names only its problem."""
+    return Condition(
+        source,
+        answer.priority,
+        able=not answer.problem.startswith((fitness.STARTING, fitness.IN_FAULT)),
+        impaired=answer.problem.startswith(fitness.IMPAIRED),
+        lowered=int(answer.lowered),
+        handed_over=answer.problem == fitness.HANDED_OVER,
+    )

@@ -1,0 +1,184 @@
+"""``track_virtual_server``: exchange with the peers what each director can serve.
+
+The IPVS process reports what this director can serve, and :mod:`lvskeeper.core.health.comparison`
+decides which director is better. The result enters the order as any tracked object does.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from math import inf
+from typing import Final, NamedTuple, TypeAlias, final
+
+from msgspec import Struct, field
+
+from lvskeeper.core.election.effects import SendMessage
+from lvskeeper.core.health.comparison import Comparison, Decision
+from lvskeeper.core.health.evidence import Evidence
+from lvskeeper.core.vrrp.machine.router import Router
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.states import FaultKind, State
+from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, TrackId
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.wire import service_report as wire
+
+MIN_CHECK_INTERVAL: Final = 1.0
+"""Seconds. Shortest time between two requests for early checks."""
+
+_OWN_FAULTS: Final = frozenset({FaultKind.SERVICE, FaultKind.GROUP})
+"""Faults that follow from the comparison; any other one keeps an instance from taking over."""
+
+
+@final
+class Decided(NamedTuple):
+    """A tracked virtual server has a new *decision*, and perhaps a new *status*."""
+
+    track: TrackId
+    decision: Decision | None
+    status: Status
+    is_news: bool
+    """Whether operators should learn of it."""
+
+
+@final
+class CheckEarly(NamedTuple):
+    """Check the real servers of the virtual servers *names* now."""
+
+    names: tuple[str, ...]
+
+
+Effect: TypeAlias = Decided | CheckEarly | SendMessage
+
+
+@final
+class _Tracker(Struct):
+    """The tracked virtual servers of one instance."""
+
+    tracks: tuple[TrackId, ...] = ()
+    comparison: Comparison = field(default_factory=Comparison)
+    decisions: dict[str, Decision] = field(default_factory=dict)
+
+    def status(self, track: TrackId) -> Status:
+        return FAILED if self.decisions.get(track.name) is Decision.PEER_BETTER else HEALTHY
+
+
+@final
+class ServiceReports:
+    """Gives the tracked virtual servers their statuses; *sender* marks the own reports."""
+
+    def __init__(self, sender: bytes) -> None:
+        self._sender: Final = sender
+        self._trackers: dict[InstanceKey, _Tracker] = {}
+        self._own: dict[str, Evidence] = {}
+        self._requested_at = -inf
+        self._awaited = False
+        """Whether a peer waits for the result of early checks."""
+
+    def track(self, specs: Iterable[InstanceSpec]) -> dict[TrackId, Status]:
+        """Track the virtual servers of *specs* from now on; return their statuses."""
+        before, self._trackers = self._trackers, {}
+        for spec in specs:
+            if tracks := spec.services:
+                tracker = self._trackers[spec.key] = before.get(spec.key, _Tracker())
+                tracker.tracks = tracks
+        return {
+            track: tracker.status(track)
+            for tracker in self._trackers.values()
+            for track in tracker.tracks
+        }
+
+    @property
+    def decisions(self) -> dict[TrackId, str]:
+        """Why each tracked virtual server does or does not count against its instance."""
+        return {
+            track: tracker.decisions[track.name].value
+            for tracker in self._trackers.values()
+            for track in tracker.tracks
+            if track.name in tracker.decisions
+        }
+
+    def on_states(self, states: Mapping[str, Evidence]) -> bool:
+        """Note what the IPVS process can serve; return whether the peers need a report now."""
+        before = self._own
+        # Keep the old evidence while the new one agrees but has no check result, as after a restart
+        # of the IPVS process or a reload.
+        self._own = {
+            name: old
+            if new.checked is None and (old := before.get(name, new)).served is new.served
+            else new
+            for name, new in states.items()
+        }
+        return _outline(self._own) != _outline(before) or (self._awaited and self._own != before)
+
+    def on_report(self, key: InstanceKey, report: wire.Report, now: float) -> bool:
+        """Note the *report* of a peer; return whether it concerns a tracked virtual server."""
+        if (tracker := self._trackers.get(key)) is None or report.sender == self._sender:
+            return False
+        tracker.comparison.on_report(report.sender, _evidence(report, tracker, now), now)
+        return True
+
+    def decide(self, router: Router, now: float) -> list[Effect]:
+        """Compare this director with its peers."""
+        effects: list[Effect] = []
+        to_check: set[str] = set()
+        for key, tracker in self._trackers.items():
+            own, before = self._own_of(tracker), tracker.decisions
+            master = key in router.instances and router.instances[key].state is State.MASTER
+            tracker.decisions = tracker.comparison.decide(own, now, master=master)
+            to_check |= tracker.comparison.to_check(own)
+            for track in tracker.tracks:
+                if (new := tracker.decisions.get(track.name)) is not before.get(track.name):
+                    is_news = new not in {None, before.get(track.name, Decision.SERVED)}
+                    effects.append(Decided(track, new, tracker.status(track), is_news))
+        self._awaited = bool(to_check)
+        if to_check and now - self._requested_at >= MIN_CHECK_INTERVAL:
+            self._requested_at = now
+            effects.append(CheckEarly(tuple(sorted(to_check))))
+        return effects
+
+    def reports(self, router: Router, now: float) -> Iterator[SendMessage]:
+        """Yield the reports; send them every second."""
+        for key, tracker in self._trackers.items():
+            own = self._own_of(tracker) if _may_take_over(router, key) else {}
+            yield self._report(key, (_entry(name, found, now) for name, found in own.items()))
+
+    def leave(self) -> list[SendMessage]:
+        """Return the reports of a director that will no longer take over."""
+        trackers, self._trackers = self._trackers, {}
+        return [self._report(key, ()) for key in trackers]
+
+    def _report(self, key: InstanceKey, entries: Iterable[wire.Entry]) -> SendMessage:
+        return SendMessage(key, wire.message_of(wire.Report(self._sender, tuple(entries))))
+
+    def _own_of(self, tracker: _Tracker) -> dict[str, Evidence]:
+        return {
+            track.name: self._own[track.name] for track in tracker.tracks if track.name in self._own
+        }
+
+
+def _may_take_over(router: Router, key: InstanceKey) -> bool:
+    return key in router.instances and all(
+        instance.state is not State.INIT
+        and all(fault.kind in _OWN_FAULTS for fault in instance.faults)
+        for instance in router.unit(key)
+    )
+
+
+def _outline(states: Mapping[str, Evidence]) -> dict[str, tuple[bool, bool]]:
+    return {name: (evidence.served, evidence.checked is None) for name, evidence in states.items()}
+
+
+def _entry(name: str, evidence: Evidence, now: float) -> wire.Entry:
+    checked = None if evidence.checked is None else now - evidence.checked
+    return wire.Entry(wire.number_of(name), evidence.served, now - evidence.since, checked)
+
+
+def _evidence(report: wire.Report, tracker: _Tracker, now: float) -> dict[str, Evidence]:
+    names = {wire.number_of(track.name): track.name for track in tracker.tracks}
+    return {
+        names[entry.number]: Evidence(
+            entry.served,
+            now - entry.changed,
+            None if entry.checked is None else now - entry.checked,
+        )
+        for entry in report.entries
+        if entry.number in names
+    }

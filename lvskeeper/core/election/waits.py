@@ -1,0 +1,104 @@
+"""The waits of one instance: for the master's state, and to find out whether a master is there.
+
+The first is part of its condition, so the order ends it if the master fails. The second comes
+before a take-over from a master that sends no adverts, and takes a moment.
+"""
+
+from math import inf
+from typing import Final, NamedTuple, final
+
+from lvskeeper.core.election.fitness import FULL, Facts
+from lvskeeper.core.vrrp.machine.effects import StateChanged
+from lvskeeper.core.vrrp.machine.instance import Instance
+from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT
+from lvskeeper.core.vrrp.states import Cause, State
+
+CATCH_UP_TIMEOUT: Final = 60.0
+"""Seconds. A switch port with spanning tree may need 50 s before it forwards."""
+PROBES: Final = 3
+PROBE_TIMEOUT: Final = 0.1
+"""Seconds for the answer to one probe."""
+PROBE_INTERVAL: Final = 1.0
+"""Seconds from an answer to the next probe."""
+MAX_DECISION_DELAY: Final = 1.0
+"""Seconds. A decision that is later than planned by this much starts a new take-over."""
+
+
+class Delay(NamedTuple):
+    """A take-over that is due must wait."""
+
+    until: float
+    reason: str = ""
+    """Empty while it only finds out whether a master is there."""
+    probes: bool = False
+    """Whether to probe now which machine has the address."""
+
+
+@final
+class Waiting:
+    """The times that the waits of one instance depend on."""
+
+    def __init__(self) -> None:
+        self.up_since: float | None = None
+        """When the instance left INIT or FAULT."""
+        self.lacking = ""
+        """What it lacks of the master's state, also after the wait has expired."""
+        self._recovered_at = -inf
+        self._lacking_since = inf
+        self._delay = Delay(-inf)
+        self._probes = 0
+
+    def on_change(self, change: StateChanged, now: float) -> None:
+        """Note a transition."""
+        self._lacking_since = inf
+        if change.old is State.FAULT:
+            self._recovered_at = now
+        if change.new in {State.INIT, State.FAULT}:
+            self.up_since = None
+        elif self.up_since is None:
+            self.up_since = now
+
+    def reason(self, facts: Facts, now: float) -> str:
+        """Return why this director should not replace a master that works."""
+        self.lacking = facts.lacking(self._recovered_at)
+        self._lacking_since = min(self._lacking_since, now) if self.lacking else inf
+        if facts.problem or not self.lacking or now - self._lacking_since >= CATCH_UP_TIMEOUT:
+            return facts.problem
+        return f"it does not have the master's {self.lacking} yet"
+
+    def delayed_for(self, now: float) -> str:
+        """Return why its take-over is delayed; empty if it is not."""
+        return self._delay.reason if now < self._delay.until + MAX_DECISION_DELAY else ""
+
+    def delay(
+        self, instance: Instance, facts: Facts, now: float, *, links: Delay | None, answered: bool
+    ) -> Delay | None:
+        """Return how long the take-over of *instance*, which is due, must wait.
+
+        The delay of its *links* comes first. *answered* says whether the last probe had an answer.
+        """
+        if now >= self._delay.until + MAX_DECISION_DELAY:
+            self._delay, self._probes = Delay(-inf), 0
+        delay = links or self._find_master(instance, facts, now, answered=answered)
+        self._delay = delay or Delay(-inf)
+        return delay
+
+    def _find_master(
+        self, instance: Instance, facts: Facts, now: float, *, answered: bool
+    ) -> Delay | None:
+        weaker, standing = instance.discarded, instance.standing
+        is_known = weaker is not None and not weaker.over(now)
+        if is_known or instance.due_cause in {Cause.PRIORITY_ZERO, Cause.START}:
+            return None
+        listened = (self.up_since or 0.0) + FIRST_ADVERT * instance.spec.interval
+        if now < listened and standing is not None and standing.own.is_kept_back:
+            return Delay(min(listened, now + PROBE_TIMEOUT))
+        if not facts.conntrack_full:
+            return None
+        # A full table may hide the master's adverts.
+        if answered:
+            self._probes = 0
+            return Delay(now + PROBE_INTERVAL, f"{FULL}, and another machine has the address")
+        self._probes += 1
+        is_open = self._probes <= PROBES
+        return Delay(now + PROBE_TIMEOUT, self._delay.reason, probes=True) if is_open else None

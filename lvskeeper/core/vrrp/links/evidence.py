@@ -1,0 +1,178 @@
+"""What the links show about one unit: its condition here and on the peers, and whether it vouches.
+
+``watch_links`` overrules VRRP by copies of adverts. A master sends them only while it *vouches*:
+it has evidence that it can serve. Without that, the backups take over as in plain VRRP.
+"""
+
+from collections.abc import Mapping, Sequence
+from itertools import product
+from math import inf
+from typing import Final, NamedTuple, final
+
+from msgspec.structs import replace
+
+from lvskeeper.core.vrrp.links.comparison import Comparison, Rival, reach_of
+from lvskeeper.core.vrrp.links.ip_test import IpSigns, IpTest
+from lvskeeper.core.vrrp.links.link import Link
+from lvskeeper.core.vrrp.links.spec import Unit, WatchSpec
+from lvskeeper.core.vrrp.order import Condition, Proof, Reach
+from lvskeeper.units import Address
+
+IDLE_TIMEOUT: Final = 10.0
+"""Seconds for which a served client is evidence."""
+REPAIRED: Final = "a link has failed a short time ago, and may flap"
+
+
+@final
+class Findings(NamedTuple):
+    """What the links add to the condition of a unit on this director."""
+
+    reach: Reach = Reach()
+    proof: Proof = Proof.ANSWER
+    lost_links: str = ""
+    wait: str = ""
+    """Why it should not replace a master that works."""
+
+
+@final
+class Situation(NamedTuple):
+    """The links and the peers of a unit, and what its instances have noticed."""
+
+    links: Sequence[Link]
+    signs: Mapping[str, IpSigns]
+    rivals: Sequence[Rival]
+    master: bool
+    mute: bool
+    """Whether the kernel refuses to send their adverts."""
+    only_copies: bool
+
+
+@final
+class Evidence:
+    """The tests and comparisons of one unit."""
+
+    def __init__(self, unit: Unit) -> None:
+        self.unit: Final = unit
+        self.comparison: Final = Comparison()
+        self.ip_test: IpTest | None = None
+        self.findings = Findings()
+        self.vouches = True
+        self.doubts = self.has_adverts = self.is_master = False
+        self.tapped: list[str] = []
+        """The links on which a master must watch the traffic of its addresses."""
+        self.tested_links: Sequence[Link] = ()
+        """The links of the test over IP, while there is one."""
+
+    def is_idle(self, now: float) -> bool:
+        """Return whether it has nothing to say, as long as all links are whole and shared."""
+        is_plain = self.vouches and self.ip_test is None and self.findings == Findings()
+        return is_plain and self.comparison.is_idle(now)
+
+    def copies(self, *, mute: bool) -> bool:
+        """Return whether to copy an advert; a refused advert needs a test first."""
+        return self.vouches and not (mute and (self.ip_test is None or self.ip_test.is_new))
+
+    def decide(self, spec: WatchSpec, situation: Situation, now: float) -> None:
+        """Follow the *situation*."""
+        links, signs, rivals = situation.links, situation.signs, situation.rivals
+        interfaces = {key.interface for key in self.unit.members}
+        ways = [link for link in links if link.name in interfaces]
+        self.has_adverts = any(link.has_adverts for link in ways)
+        self._test_ip(spec, ways, situation, now)
+        test, proof = self.ip_test, Proof.ANSWER
+        if test is not None:
+            passed = self.has_adverts or any(
+                rival.reported.detail and rival.reported.detail.has_adverts for rival in rivals
+            )
+            tested = [signs[link.name] for link in self.tested_links]
+            test.decide(tested, now, mute=situation.mute, passed=passed)
+            proof = test.proof
+        self.doubts = self.doubts or proof < Proof.ANSWER
+        able = [rival for rival in rivals if rival.reported.report.able]
+        self.comparison.decide(links, proof if test and test.has_result else None, able, now)
+        reach = reach_of(links)
+        if situation.master and reach == Reach():
+            self.comparison.end_wait(now)
+        self.is_master = situation.master
+        self.tapped = [link.name for link in self.tested_links if test and test.needs_traffic]
+        self.vouches = proof > Proof.NONE
+        for link, rival in product(ways, able):
+            if not self._is_split(link, rival):
+                continue
+            if link.gateways and link.is_whole:
+                self.tapped.append(link.name)
+            if self._is_undecided(spec, link, signs[link.name], rival, now):
+                self.vouches = False
+        lost = [link.name for link in links if not link.is_whole]
+        lost = lost or [link.name for link in links if link.any.failed]  # for older versions
+        self.findings = Findings(reach, proof, ", ".join(lost), self._wait(links, rivals, now))
+
+    def _test_ip(
+        self, spec: WatchSpec, ways: Sequence[Link], situation: Situation, now: float
+    ) -> None:
+        """Begin or end the test; *ways* are the links of the adverts."""
+        links, rivals = situation.links, situation.rivals
+        details = [rival.reported.detail for rival in rivals if rival.reported.detail]
+        # If frames are lost too, the tests of the links decide.
+        applies = bool(rivals) and all(link.is_shared or link.echoed == -inf for link in ways)
+        self.doubts = applies and (situation.mute or situation.only_copies)
+        failed_at = self.ip_test.failed_at if self.ip_test else inf
+        has_failed = failed_at <= now - (0.0 if applies else spec.timing.undecided)
+        if self.doubts or has_failed or (applies and any(detail.doubts for detail in details)):
+            self.ip_test = self.ip_test or IpTest((key.interface for key in self.unit.members), now)
+            serving = [link for link in links if link.name in spec.serving]
+            self.tested_links = [link for link in ways if link in serving] or serving or ways
+        else:
+            self.ip_test, self.tested_links = None, ()
+
+    def _is_split(self, link: Link, rival: Rival) -> bool:
+        """Return whether *link* no longer reaches all peers, and no test shows whose end works."""
+        has_carried = link.echoed > -inf or link.has_adverts or not rival.vouches
+        is_even = self.comparison.counted(rival.peer.node)[0] is None
+        return link.up and not link.is_shared and has_carried and is_even
+
+    def _is_undecided(
+        self, spec: WatchSpec, link: Link, signs: IpSigns, rival: Rival, now: float
+    ) -> bool:
+        """Return whether *rival* may be the director that clients reach on the split *link*."""
+        peer = rival.peer
+        echoed = max(peer.echoes.get(link.name, -inf), peer.since, link.since)
+        if now - echoed <= spec.timing.undecided:
+            return False
+        # A cloud's router answers each director, so only clients show whose link works. If the
+        # peer's heartbeats still arrive, the replies to those clients may be what is lost.
+        last = peer.arrivals.get(link.name)
+        is_cut = last is None or now - last.received > peer.timeout
+        if link.name in self.tapped and is_cut and signs.served > max(echoed, now - IDLE_TIMEOUT):
+            return False
+        # A second master would serve no client on a link of the directors alone, or on one where
+        # not even the gateway answers.
+        return not link.any.failed or (link.name in spec.serving and not link.gateways)
+
+    def _wait(self, links: Sequence[Link], rivals: Sequence[Rival], now: float) -> str:
+        for link in links if rivals else ():
+            if link.is_young(now) and link.neighbours:
+                return unanswered(link)
+        return REPAIRED if now < self.comparison.returns_at else ""
+
+    def condition_of(self, rival: Rival, source: Address, answer: Condition | None) -> Condition:
+        """Return the condition of *rival* as it counts here.
+
+        Of a version that publishes none, it completes the *answer* to a question, if any.
+        """
+        report, detail, _ = rival.reported
+        reach, proof = self.comparison.counted(rival.peer.node)
+        published = detail.condition if detail else answer or Condition(source)
+        return replace(
+            published,
+            master=report.master,
+            able=report.able,
+            impaired=report.impaired,
+            reach=self.findings.reach if reach is None else reach,
+            proof=self.findings.proof if proof is None else proof,
+        )
+
+
+def unanswered(link: Link) -> str:
+    """Return why a take-over waits for the new *link*."""
+    return f"nothing has answered on {link.name} since it came up"

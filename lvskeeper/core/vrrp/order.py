@@ -1,0 +1,125 @@
+"""The one order of directors. Each publishes its :class:`Condition`; :func:`outranks` compares two.
+
+The order comes before VRRP's priorities. If neither director outranks the other, VRRP decides as
+in keepalived.
+"""
+
+from collections.abc import Iterable
+from enum import Enum, IntEnum
+from typing import Final, NamedTuple, final
+
+from msgspec import Struct
+
+from lvskeeper.units import NO_ADDRESS, Address
+
+
+@final
+class Reach(NamedTuple):
+    """What ``watch_links`` has found on the links of a unit; less is better."""
+
+    lost_gateways: int = 0
+    lost_links: int = 0
+
+
+@final
+class Proof(IntEnum):
+    """The evidence that a director passes IP packets, while its adverts do not arrive."""
+
+    NONE = 0
+    TRAFFIC = 1
+    """It has served clients, or nothing speaks against that."""
+    ANSWER = 2
+    """Another machine answers it, or there is no doubt."""
+
+
+@final
+class Condition(Struct, frozen=True, array_like=True):
+    """The state of an instance on one director. Later versions may append fields.
+
+    The members of a sync group differ only in *source* and *priority*.
+    """
+
+    source: Address = NO_ADDRESS
+    priority: int = 0
+    """As tracking makes it; 0 if the director publishes neither this nor *lowered*."""
+    master: bool = False
+    able: bool = True
+    """Whether it runs, and has no fault but those that follow from this order."""
+    reach: Reach = Reach()
+    impaired: bool = False
+    """Whether it is impaired, apart from what follows from this order."""
+    lowered: int = 0
+    """The priority that it has lost by failures of tracked objects."""
+    proof: Proof = Proof.ANSWER
+    leaving: bool = False
+    """Whether it has been master ever since an operator's ``handover``."""
+    waits: bool = False
+    """Whether it has a reason not to replace a master that works."""
+    handed_over: bool = False
+
+    @property
+    def rank(self) -> tuple[int, ...]:
+        """A value for each :class:`Criterion`; more is better."""
+        return (
+            self.able,
+            -self.reach.lost_gateways,
+            -self.reach.lost_links,
+            not self.impaired,
+            self.proof,
+            not (self.leaving and self.master),
+            not self.waits or self.master,
+            not self.handed_over,
+            self.handed_over and self.master,
+        )
+
+    @property
+    def is_kept_back(self) -> bool:
+        """Whether one of the :data:`PREFERENCES` can count against it."""
+        return self.waits or self.handed_over or self.proof < Proof.ANSWER
+
+
+@final
+class Criterion(Enum):
+    """The criteria in their order; the value describes the director that loses."""
+
+    ABLE = "is in FAULT, or does not run"
+    GATEWAY = "does not reach the gateway"
+    LINKS = "has fewer links that work"
+    IMPAIRED = "is impaired"
+    PROOF = "gets no answer over IP"
+    LEAVING = "is handing over"
+    WAITS = "is not ready to take over"
+    HANDED_OVER = "is handed over"
+    SETTLED = "is handed over too, and is not master"
+
+
+OF_LINKS: Final = frozenset({Criterion.GATEWAY, Criterion.LINKS})
+PREFERENCES: Final = frozenset({
+    Criterion.PROOF, Criterion.LEAVING, Criterion.WAITS, Criterion.HANDED_OVER, Criterion.SETTLED,
+})  # fmt: skip
+"""The criteria that are no known failure. They never favour a director that has one."""
+
+
+@final
+class Standing(Struct, frozen=True):
+    """The conditions that an instance compares."""
+
+    own: Condition
+    peers: tuple[Condition, ...] = ()
+    lost_links: str = ""
+    """The names of the links that count against it; only one member of a sync group has them."""
+
+
+def outranks(first: Condition, second: Condition) -> Criterion | None:
+    """Return why *first* should be master rather than *second*, whatever their priorities are."""
+    for criterion, own, other in zip(Criterion, first.rank, second.rank, strict=True):
+        if own != other:
+            has_failed = first.impaired or first.lowered > second.lowered
+            return None if own < other or (has_failed and criterion in PREFERENCES) else criterion
+    return None
+
+
+def successor(candidates: Iterable[Condition]) -> Condition | None:
+    """Return the director that would be master if only the *candidates* were there."""
+    able = (candidate for candidate in candidates if candidate.able)
+    return max(able, key=lambda peer: (peer.rank, peer.priority, peer.source), default=None)
