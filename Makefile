@@ -8,7 +8,7 @@ KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(n
 AS_ROOT := $(SUDO) env $(KEPT)
 COMMANDS := LVSKEEPER_COMMANDS=500 $(PYTHON) -m pytest -p no:cacheprovider tests/as_keepalived/test_scripts.py
 
-.PHONY: help demo test integration quick kernels lint bench bench-long boots schedules stories services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-quick ready-test ready-integration ready-servers ready-package clean
+.PHONY: help demo test integration quick kernels lint bench bench-long boots schedules elections stories services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-quick ready-test ready-integration ready-servers ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -43,6 +43,9 @@ boots: ready-test ## boot the laboratory's VM 20 times and check each
 schedules: ready-test ## 200,000 schedules of the VRRP simulator, for a night (40 minutes)
 	@LVSKEEPER_SCHEDULES=34000 $(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 \
 		--hypothesis-profile=night tests/sim
+
+elections: ready-test ## all faults and pairs of faults of a pair, beside plain VRRP (40 minutes)
+	@PYTHONPATH=tests $(PYTHON) -m sim.election.judge
 
 stories: ready-test ## 450 stories of real servers that fail, with and without our shortcuts (3 minutes)
 	@PYTHONPATH=tests $(PYTHON) -m sim.farm.judge 0 49

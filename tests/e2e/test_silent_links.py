@@ -49,10 +49,12 @@ def the_master_loses_a_link(folder):
         assert 'link_silent{interface="eth0"} 1' in first.command("metrics").stdout
         site.repair()
         first.wait_for("vrrp_link_back")
-        assert "its links work again; it stays impaired" in explained(first)
+        first.wait_for("vrrp_impaired", impairments="none")
+        assert "its links work again; it leaves a working master alone" in explained(first)
 
         first.block.write_text(first.block.read_text().replace("watch_links", ""))
-        first.wait_for("vrrp_impaired", since=first.daemon.reload(), impairments="none")
+        first.wait_for("reload_applied", since=first.daemon.reload())
+        assert "its links work again" not in explained(first)
         wait_until(lambda: "no heartbeat comes from lb1" in explained(second))
 
 

@@ -1,15 +1,99 @@
 """No addition to VRRP leaves clients without service for longer than plain VRRP does."""
 
 from dataclasses import replace
+from random import Random
 
 import pytest
 from sim.election.code import RELEASE
 from sim.election.findings import FINDINGS
-from sim.election.judge import violations
+from sim.election.judge import MIXED, SETUPS, stories_of, verdict
+from sim.election.limits import LIMITS
+from sim.election.setups import Setup
+from sim.election.story import play, simulate
+from support.paths import ROOT
+
+from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
+from lvskeeper.core.vrrp.replay import differences, replay
+
+STORIES = 3
+"""For each setup; `make elections` plays them all."""
+
+
+def unexplained(setup, story):
+    return [violation for violation, limit in verdict(setup, story) if not limit]
+
+
+@pytest.mark.parametrize("finding", FINDINGS)
+def test_the_stories_that_a_release_has_lost(finding):
+    assert set(dict(verdict(*FINDINGS[finding]))) <= {"two holders"}
+    assert not unexplained(*FINDINGS[finding])
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("finding", FINDINGS)
 def test_the_judge_finds_the_faults_of_a_release_that_had_them(finding):
     setup, story = FINDINGS[finding]
-    assert list(violations(replace(setup, versions=(RELEASE,) * 3), story))
+    assert verdict(replace(setup, versions=(RELEASE,) * 3), story)
+
+
+@pytest.mark.parametrize(
+    "setup", [*SETUPS, *(pytest.param(it, marks=pytest.mark.long) for it in MIXED)], ids=str
+)
+def test_a_sample_of_the_matrix(setup):
+    stories = Random(str(setup)).sample(stories_of(setup, pairs=100), STORIES)
+    assert {story: found for story in stories if (found := unexplained(setup, story))} == {}
+
+
+def test_the_manual_names_each_limit():
+    manual = " ".join((ROOT / "docs/pair.md").read_text().split())
+    assert [name for name in LIMITS if f"| {name} |" not in manual] == []
+
+
+@pytest.mark.parametrize("finding", FINDINGS)
+def test_a_recording_replays_the_order(finding):
+    running = (it.daemon for it in play(*FINDINGS[finding]).site.machines if it.daemon)
+    segments = [segment for it in running for segment in it.driver.core.tape.segments()]
+    assert any(segment.changes for segment in segments)
+    assert [found for it in segments if (found := differences(it, replay(it)))] == []
+
+
+def test_a_pair_sends_no_question_while_all_is_well():
+    async def work(site):
+        await site.start()
+        drivers = [machine.daemon.driver for machine in site.machines]
+        return [
+            driver.core.instances[key].standing for driver in drivers for key in driver.runtimes
+        ]
+
+    assert simulate(Setup(), work) == [None, None]
+
+
+def test_the_wait_for_the_masters_orders_is_bounded():
+    async def work(site):
+        await site.start()
+        await site.run(10, "stop@a")
+        began = site.loop.time()
+        await site.run(2 * CATCH_UP_TIMEOUT, "restart@a")
+        ((at, _),) = site.takeovers(began)
+        return at - began, [event.NAME for event in site.machines[0].events if "wait" in event.NAME]
+
+    waited, events = simulate(Setup(waits=True), work)
+    assert waited == pytest.approx(CATCH_UP_TIMEOUT + 1, abs=1.1)
+    assert events == ["vrrp_takeover_waits", "vrrp_wait_expired"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("watch", [False, True])
+@pytest.mark.parametrize("versions", [("current", RELEASE), (RELEASE, "current")], ids="+".join)
+def test_a_handover_lasts_beside_a_release(versions, watch):
+    async def work(site):
+        await site.start()
+        assert await site.take("handover@a")
+        for step, holder in (("restart@a", "b"), ("stop@b", "a"), ("restart@b", "b")):
+            await site.run(10, step)
+            assert [machine.name for machine in site.holders] == [holder]
+        await site.run(10, "program_dies@b")
+        return site.served[-1][1], sum(name is None for at, name in site.served if at > 5)
+
+    server, failed = simulate(Setup(versions=versions, watch=watch), work)
+    assert (server, failed <= 50) == ("a", True)

@@ -58,6 +58,13 @@ class _Seat:
         self.peers: set[Address] = set()
         """Routers that have shown excluded addresses of this instance."""
         self.stranger_queried = -inf
+        self._highest = 0
+
+    def reduction(self, instance: Instance) -> int:
+        """Return by how much reloads have lowered the priority of a master: it should leave."""
+        base = instance.spec.priority
+        self._highest = max(self._highest, base) if instance.state is State.MASTER else 0
+        return max(0, self._highest - base)
 
 
 @final
@@ -265,9 +272,9 @@ class Election:
         return self._seats[key].peers
 
     def defends(self, key: InstanceKey) -> bool:
-        """Return False if another machine that claims the addresses may be right to do so."""
+        """Return False if another machine may be right to claim the addresses of *key*."""
         evidence = self.watch.evidence.get(key) if self.watch else None
-        return evidence.vouches if evidence and evidence.ip_test else key not in self.mute
+        return key not in self.mute or bool(evidence and evidence.copies(mute=True))
 
     def up_since(self, key: InstanceKey) -> float | None:
         """Return when the instance *key* left INIT or FAULT."""
@@ -317,7 +324,7 @@ class Election:
             master=first.state is State.MASTER,
             able=health.able and first.key not in self._stopped,
             impaired=health.impaired,
-            lowered=health.lowered,
+            lowered=health.lowered + self._seats[first.key].reduction(first),
             leaving=order is not None and order.leaving,
             handed_over=order is not None,
         )

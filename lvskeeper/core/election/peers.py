@@ -74,7 +74,7 @@ class PeerConditions:
             for at, peer in enumerate(peers):
                 found = answers.get(peer.source)
                 if any(self._lacks(instance, found, since)) if found else not order.unchecked:
-                    peers[at] = replace(peer, waits=True)
+                    peers[at] = replace(peer, master=False, waits=True)
         return tuple(peers or filter(None, [order.assumed(own)]))
 
     def doubt(self, instance: Instance, own: Condition, since: float, now: float) -> Doubt | None:

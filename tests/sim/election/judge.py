@@ -3,19 +3,20 @@
 import argparse
 import re
 import sys
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import replace
 from itertools import combinations, product
 from math import inf
 from multiprocessing import Pool
 from random import Random
+from typing import NamedTuple
 
 from sim.election.code import CURRENT, RELEASE
 from sim.election.faults import FAULTS, OF_LINKS, ORDERS
 from sim.election.limits import limit_of
 from sim.election.network import ADVERT, BACK, DATAGRAM, FRONT, OWN
 from sim.election.setups import KEEPALIVED, NAMES, SERVICE, Setup
-from sim.election.story import SAMPLE, play
+from sim.election.story import SAMPLE, play, play_endings
 
 from lvskeeper.core.vrrp.machine.timers import LOWEST, master_down_time
 
@@ -23,6 +24,7 @@ MARGIN = 1.0
 """Seconds by which service may return later than with plain VRRP."""
 CALM = 10.0
 """The last seconds of a story, in which the address may move once at most."""
+PROGRESS = 2000
 
 FILES = [
     Setup(),
@@ -61,31 +63,64 @@ MIXED = [
 ]
 
 
-def violations(setup, story, own):
-    """Yield what is wrong with *own*, the outcome of *story*."""
-    yield from _worse(setup, story, own)
-    yield from _kept_back(setup, own)
-    yield from _restless(setup, own)
-    yield from _bad_handover(story, own)
-    names = {step.partition("@")[0] for step in story.split()}
+class Seen(NamedTuple):
+    """What the judge keeps of an outcome."""
+
+    before: list
+    outage: float
+    recovery: float
+    violations: list
+    """Each with the limit in the manual that explains it, or None."""
+    limit_if_worse: str | None
+    needs_plain: bool
+
+
+def examine(setup, story, own):
+    found = [*_kept_back(setup, own), *_restless(setup, own), *_bad_handover(story, own)]
+    names = [step.partition("@")[0] for step in story.split()]
     can_test = not setup.cloud and all(machine.setup.watch for machine in own.site.machines)
-    if can_test and names <= OF_LINKS and own.recovery == inf and _able(own):
-        yield "a silent link has no end"
+    if can_test and OF_LINKS.issuperset(names) and own.recovery == inf and _able(own):
+        found.append("a silent link has no end")
+    limits = [limit_of(setup, story, own, violation) for violation in (*found, "worse")]
+    needs_plain = bool(own.outage) and names[-1] not in ORDERS
+    explained = [*zip(found, limits, strict=False)]
+    return Seen(own.before, own.outage, own.recovery, explained, limits[-1], needs_plain)
+
+
+def verdict(setup, story):
+    """Return each violation of *story*, with the limit in the manual that explains it, if any."""
+    own = examine(setup, story, play(setup, story))
+    plain = own.needs_plain and examine(setup, story, play(setup, story, plain=True))
+    return [*_worse(setup, own, plain), *own.violations]
+
+
+def verdicts(case):
+    """Return the verdicts on stories that differ only in their last step."""
+    setup, steps, endings = case
+
+    def play_all(chosen, *, plain):
+        def look(last, outcome):
+            return examine(setup, " ".join((*steps, last)), outcome)
+
+        found = play_endings(setup, steps, chosen, look, plain=plain) if chosen else ()
+        return dict(zip(chosen, found, strict=True))
+
+    own = play_all(endings, plain=False)
+    plain = play_all([last for last in endings if own[last].needs_plain], plain=True)
+    return [[*_worse(setup, own[last], plain.get(last)), *own[last].violations] for last in endings]
 
 
 def _able(own):
     return [machine for machine in own.site.machines if own.site.network.could_serve(machine)]
 
 
-def _worse(setup, story, own):
-    if not own.outage or story.split()[-1].partition("@")[0] in ORDERS:
+def _worse(setup, own, plain):
+    if not plain or plain.recovery == inf:
         return
-    plain = play(setup, story, plain=True)
     # From another state, the step may hit another role. It then costs one take-over.
     other = master_down_time(3, LOWEST, setup.interval) * (plain.before != own.before)
-    late = own.recovery == inf or own.outage > max(plain.outage, other) + MARGIN + SAMPLE
-    if late and plain.recovery < inf:
-        yield f"worse than VRRP: {own.outage:.1f} s instead of {plain.outage:.1f} s"
+    if own.recovery == inf or own.outage > max(plain.outage, other) + MARGIN + SAMPLE:
+        yield f"worse than VRRP: {own.outage:.1f} s, not {plain.outage:.1f} s", own.limit_if_worse
 
 
 def _kept_back(setup, own):
@@ -136,12 +171,6 @@ def stories_of(setup, pairs, seed=1):
     return singles + chooser.sample(both, min(pairs, len(both)))
 
 
-def verdict(case):
-    """Return each violation of *case*, with the limit in the manual that explains it, if any."""
-    own = play(*case)
-    return [(found, limit_of(*case, own, found)) for found in violations(*case, own)]
-
-
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pairs", type=int, default=sys.maxsize, help="for each setup")
@@ -155,23 +184,28 @@ def main():
         setups = [
             replace(it, versions=(RELEASE,) * 3) for it in SETUPS if KEEPALIVED not in str(it)
         ]
-    cases = [
-        (setup, story)
-        for setup in setups
-        for story in stories_of(setup, options.pairs, options.seed)
-    ]
-    cases = [case for case in cases if re.search(options.only, f"{case[0]} {case[1]}")]
-    limits = Counter()
+    endings = defaultdict(list)
+    for setup in setups:
+        for story in stories_of(setup, options.pairs, options.seed):
+            if re.search(options.only, f"{setup} {story}"):
+                *steps, last = story.split()
+                endings[setup, tuple(steps)].append(last)
+    cases = [(*start, lasts) for start, lasts in endings.items()]
+    Random(options.seed).shuffle(cases)  # so that a part of the run is a fair sample
+    limits, played = Counter(), 0
     with Pool(options.jobs) as pool:
-        for (setup, story), found in zip(cases, pool.imap(verdict, cases, 20), strict=True):
-            limits.update(limit for _, limit in found)
-            for violation in (violation for violation, limit in found if not limit):
-                print(f"{setup} {story}: {violation}", flush=True)
+        for (setup, steps, lasts), results in zip(cases, pool.imap(verdicts, cases), strict=True):
+            for last, found in zip(lasts, results, strict=True):
+                limits.update(limit for _, limit in found)
+                for violation in (violation for violation, limit in found if not limit):
+                    print(f"{setup} {' '.join((*steps, last))}: {violation}", flush=True)
+                if not (played := played + 1) % PROGRESS:
+                    print(f"{played} of {sum(map(len, endings.values()))}", flush=True)
     violated = limits.pop(None, 0)
     print(
         *(f"{count:6} under the limit '{name}'" for name, count in limits.most_common()), sep="\n"
     )
-    print(f"{len(cases)} stories, {violated} violations")
+    print(f"{played} stories, {violated} violations")
     return int(bool(violated))
 
 

@@ -3,39 +3,63 @@
 from math import inf
 
 from sim.election.code import RELEASE
-from sim.election.faults import BRIEF, SPANNING_TREE
+from sim.election.faults import BRIEF, ORDERS, SPANNING_TREE
 from sim.election.network import ADVERT, IN, SERVICE
+from sim.election.setups import KEEPALIVED
 
-from lvskeeper.core.vrrp.machine.timers import LOWEST, master_down_time
+from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT, LOWEST, OWNER, master_down_time
+from lvskeeper.core.vrrp.order import Proof
 
 NO_EVIDENCE = "nothing shows that the master can serve"
 BRIEF_FAULT = "a link fails for a few seconds"
 UNNOTICED = "the master's firewall drops only what comes in"
+BLIND = "only traffic shows that the master can serve"
 IMPAIRED = "an impaired director gets no adverts"
+LISTENS = "a director that waits would start as master"
+NO_CONDITION = "the master publishes no condition"
 OLDER = "the peer runs an older version"
+LIMITS = NO_EVIDENCE, BRIEF_FAULT, UNNOTICED, BLIND, IMPAIRED, LISTENS, NO_CONDITION, OLDER
 REPAIRED_AFTER = {"flap": BRIEF, "reboot": SPANNING_TREE}
 
 
 def limit_of(setup, story, own, violation):
     """Return the limit that explains the *violation* in *own*, the outcome of *story*; or None."""
     holders, last = own.site.holders, story.split()[-1].partition("@")[0]
+    names = {step.partition("@")[0] for step in story.split()}
     take_over = master_down_time(3, LOWEST, setup.interval) + 1
     is_worse = violation.startswith("worse")
     limits = {
-        NO_EVIDENCE: violation == "two holders" and not all(map(_vouches, holders)),
+        NO_EVIDENCE: not is_worse and len(holders) > 1 and not all(map(_vouches, holders)),
         BRIEF_FAULT: is_worse and own.recovery <= REPAIRED_AFTER.get(last, -inf) + take_over,
         UNNOTICED: is_worse and any(map(_drops_only_input, holders)),
+        BLIND: is_worse and Proof.TRAFFIC in map(_proof, holders),
         IMPAIRED: setup.weight == "impaired"
         and len(holders) > 1
         and not all(machine.healthy for machine in holders),
+        LISTENS: is_worse
+        and OWNER in setup.priorities
+        and (setup.waits or bool(ORDERS & names) or "no_ports" in names)
+        and last == "restart"
+        and own.recovery <= 1 + (FIRST_ADVERT + 0.2) * setup.interval,
+        NO_CONDITION: KEEPALIVED in setup.versions
+        and bool(names & {"force", "no_ports"})
+        and any(machine.plain and not machine.healthy for machine in holders),
         OLDER: setup.watch and RELEASE in setup.versions,
     }
-    return next((name for name, applies in limits.items() if applies), None)
+    return next((name for name in LIMITS if limits[name]), None)
+
+
+def _evidence(machine):
+    watch = getattr(getattr(machine.daemon.driver, "election", None), "watch", None)
+    return watch and next(iter(watch.evidence.values()))
 
 
 def _vouches(machine):
-    watch = getattr(getattr(machine.daemon.driver, "election", None), "watch", None)
-    return watch is None or all(evidence.vouches for evidence in watch.evidence.values())
+    return (evidence := _evidence(machine)) is None or evidence.vouches
+
+
+def _proof(machine):
+    return (evidence := _evidence(machine)) and evidence.findings.proof
 
 
 def _drops_only_input(machine):

@@ -2,6 +2,9 @@
 
 import asyncio
 import contextlib
+import os
+import pickle
+import traceback
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -49,7 +52,8 @@ class Site:
         )
         self.machines = [Machine(self.network, setup, n + 1) for n in range(len(setup.priorities))]
         self.network.machines = self.machines
-        self.served = []
+        self.served, self._errors = [], []
+        self.loop.set_exception_handler(lambda _, found: self._errors.append(found))
 
     @property
     def holders(self):
@@ -98,41 +102,76 @@ class Site:
         """Return when which director has become master."""
         return sorted((at, it.name) for it in self.machines for at in it.takeovers if at >= since)
 
-    async def play(self, steps, *, plain):
+    async def prepare(self, steps, *, plain):
+        """Take the *steps* before the last; with *plain*, the directors then lose our additions."""
         await self.start()
-        for step in steps[:-1]:
-            await self.take(step)
-            await self.loop.advance(SETTLE * (1 if step is steps[-2] else 2))
+        for number, step in enumerate(steps, 1):
+            await self.run(SETTLE * (1 if number == len(steps) else 2), step)
         settled = self.loop.advance(SETTLE)
         if plain:
             await self.drop_additions()
         await settled
+
+    async def finish(self, step):
         began, before = self.loop.time(), [machine.name for machine in self.holders]
-        result = await self.take(steps[-1])
+        result = await self.take(step)
         await self.loop.advance(WATCHED)
+        self.raise_errors()
         served = [(at - began, name) for at, name in self.served if at >= began]
         return Outcome(
             before, result, served, [at - began for at, _ in self.takeovers(began)], self
         )
 
+    def raise_errors(self):
+        if self._errors:
+            raise self._errors[0].get("exception") or AssertionError(self._errors[0])
+
 
 def play(setup, story, *, plain=False):
-    """Play *story*; with *plain*, the directors lose our additions before its last step."""
-    return simulate(setup, lambda site: site.play(story.split(), plain=plain))
+    async def work(site):
+        *steps, last = story.split()
+        await site.prepare(steps, plain=plain)
+        return await site.finish(last)
+
+    return simulate(setup, work)
+
+
+def play_endings(setup, steps, endings, examine, *, plain):
+    """Return what *examine* says of each of the *endings*; they share the *steps* before them."""
+
+    async def work(site):
+        await site.prepare(steps, plain=plain)
+        return [await in_a_copy(site, last) for last in endings]
+
+    async def in_a_copy(site, last):
+        reading, writing = os.pipe()
+        if child := os.fork():
+            os.close(writing)
+            with open(reading, "rb") as pipe:  # noqa: ASYNC230 - the simulated time stands still
+                data = pipe.read()
+            assert os.waitpid(child, 0)[1] == 0, f"{setup} {steps} {last}"  # noqa: ASYNC222
+            return pickle.loads(data)
+        try:
+            asyncio._set_running_loop(site.loop)
+            os.write(writing, pickle.dumps(examine(last, await site.finish(last))))
+            os._exit(0)
+        except BaseException:  # noqa: BLE001 - the copy must never return
+            traceback.print_exc()
+            os._exit(1)
+
+    return simulate(setup, work)
 
 
 def simulate(setup, work):
     """Return the result of the coroutine that *work* makes for a new site."""
 
     async def main():
-        asyncio.get_running_loop().set_exception_handler(lambda _, found: errors.append(found))
-        return await work(Site(setup))
+        result = await work(site := Site(setup))
+        site.raise_errors()
+        return result
 
-    errors, versions = [], setup.versions[: len(setup.priorities)]
+    versions = setup.versions[: len(setup.priorities)]
     with contextlib.ExitStack() as stack:
         for version in {CURRENT if it == KEEPALIVED else it for it in versions}:
             stack.enter_context(code_of(version).simulated())
-        outcome = stack.enter_context(asyncio.Runner(loop_factory=VirtualLoop)).run(main())
-    if errors:
-        raise errors[0].get("exception") or AssertionError(errors[0])
-    return outcome
+        return stack.enter_context(asyncio.Runner(loop_factory=VirtualLoop)).run(main())

@@ -113,8 +113,11 @@ class Evidence:
         """Begin or end the test; *ways* are the links of the adverts."""
         links, rivals = situation.links, situation.rivals
         details = [rival.reported.detail for rival in rivals if rival.reported.detail]
-        # If frames are lost too, the tests of the links decide.
-        applies = bool(rivals) and all(link.is_shared or link.echoed == -inf for link in ways)
+        # If a link of the clients loses frames too, its own test decides.
+        is_cut = any(
+            link.name in spec.serving and link.echoed > -inf and not link.is_shared for link in ways
+        )
+        applies = bool(rivals) and (situation.mute or not is_cut)
         self.doubts = applies and (situation.mute or situation.only_copies)
         failed_at = self.ip_test.failed_at if self.ip_test else inf
         has_failed = failed_at <= now - (0.0 if applies else spec.timing.undecided)

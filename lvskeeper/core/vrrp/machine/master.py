@@ -11,7 +11,7 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine import precedence
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL, InstanceState
-from lvskeeper.core.vrrp.machine.timers import OWNER, master_down_time
+from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, master_down_time
 from lvskeeper.core.vrrp.states import HANDOVER, Cause, Occasion, State
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.units import Address
@@ -38,10 +38,14 @@ def on_advert(r: InstanceState, event: ev.AdvertHeard, now: float) -> None:
     if r.spec.owner and advert.priority == OWNER:
         _bear_owner(r, advert, source, now)
     claim = Claim(source, advert.priority, advert.interval, now)
-    if precedence.ignores(r, claim):
+    is_ignored = precedence.ignores(r, claim)
+    is_weak = is_ignored or (advert.priority == LOWEST and r.standing is not None)
+    if is_weak and r.is_last_advert(source, now):
+        # Its sender has yielded already, so it must not beat a successor with priority 1.
+        r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
+    elif is_ignored:
         # It would answer an advert with its own, so only the neighbours get a reply.
-        if not r.is_last_advert(source, now):
-            r.note_claim(advert, source, r.own_claim(), now)
+        r.note_claim(advert, source, r.own_claim(), now)
         r.out.append(fx.Announce(r.key, Occasion.CONTENTION))
     elif (
         claim.strength > (r.priority, r.source) or r.offering or precedence.steps_back_for(r, claim)

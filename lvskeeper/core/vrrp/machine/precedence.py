@@ -1,4 +1,4 @@
-"""Apply the :mod:`~lvskeeper.core.vrrp.order` to an instance: when it defers, and when it steps back.
+"""Apply the :mod:`~lvskeeper.core.vrrp.order` to an instance: when it defers or steps back.
 
 A backup defers to a master that outranks it, as with ``nopreempt``. It remembers when plain VRRP
 would take over, and does so then if the order changes. A master that is outranked steps back as an
@@ -59,7 +59,8 @@ def _reason_to_step_back(
         # An impaired master would not yield to a peer that is impaired, too.
         kind = FaultKind.UNUSABLE_LINK if best.impaired else FaultKind.SILENT_LINK
         return Fault(kind, standing.lost_links)
-    if criterion in PREFERENCES and r.state is State.MASTER:
+    # The peers of a new master count only once they have been compared with it as a master.
+    if criterion in PREFERENCES and r.state is State.MASTER and standing.own.master:
         return Fault(FaultKind.NO_IP) if criterion is Criterion.PROOF else HANDOVER
     return None
 
