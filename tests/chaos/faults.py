@@ -14,7 +14,7 @@ from math import inf
 from typing import NamedTuple
 
 from chaos.kernel_state import kernel_state
-from chaos.site import POLL, SERVERS, TEXT
+from chaos.site import CLIENT, POLL, SERVERS, TEXT
 from chaos.traffic import SERVICES
 from support.bad_clients import BadClient
 from support.commands import command
@@ -24,7 +24,7 @@ from support.kernel_limits import CONNTRACK_LIMIT, lowered, without_neighbours
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
-from lvskeeper.lab.netns import set_sysctls
+from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.topology import VIPS4
 from lvskeeper.observe.views.snapshot import ReloadView
 
@@ -37,6 +37,8 @@ RESET = 2 + 1
 PROOF = 3.0
 FILLED = 3 * TAKE_OVER
 STUCK = 15.0
+SURVEY = 2.0
+"""Until the router has read its routes and neighbours."""
 RESTART = 10.0
 """Of a role, in a VM that is ten times slower than a director."""
 
@@ -131,6 +133,29 @@ def handover(_site, director):
     director.command("handover", "--force")
     yield
     director.command("handover", "--cancel")
+
+
+@fault("daemon way rules", at=(MASTER,), lasts=2 * TAKE_OVER)
+def handover_and_restart(_site, director):
+    director.command("handover")
+    assert director.daemon.stop() == 0
+    director.daemon.start()
+    yield
+    assert not director.is_master(), "the addresses have come back"
+    director.command("handover", "--cancel")
+
+
+@fault("daemon way", at=(MASTER,), lasts=3 * TAKE_OVER)
+def handover_on_both(site, director):
+    both = director, site.director(master=False)
+    for each in both:
+        each.command("handover", "--force")
+    since = time.monotonic()
+    yield
+    moves = [each.daemon.events("vrrp_state_changed", since=since, new="MASTER") for each in both]
+    assert not any(moves), f"the addresses keep moving: {moves}"
+    for each in both:
+        each.command("handover", "--cancel")
 
 
 @fault("daemon", delays=RESTART)
@@ -289,6 +314,47 @@ def adverts_filtered(_site, director):
     director.host.run(["nft", f"table inet fault {{ chain in {{ {chain} }}; }}"])
     yield
     director.host.run(["nft", "delete table inet fault"])
+
+
+@fault("way rules checks sync", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts")
+def firewall_closed(_site, director):
+    """A failed ruleset drops all IP packets; frames still pass."""
+    chains = (
+        f"chain {hook}_all {{ type filter hook {hook} priority -500; policy drop; }};"
+        for hook in ("prerouting", "output")
+    )
+    director.host.run(["nft", f"table inet fault {{ {' '.join(chains)} }}"])
+    yield
+    director.host.run(["nft", "delete table inet fault"])
+
+
+@fault("way", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts")
+def switch_drops_ip(site, director):
+    rules = "".join(f"{way}ifname front{director.number} {ONLY_IP} drop; " for way in "io")
+    chain = f"type filter hook forward priority 0; {rules}"
+    site.switch.run(["nft", f"table bridge fault {{ chain lose {{ {chain}}}; }}"])
+    yield
+    site.switch.run(["nft", "delete table bridge fault"])
+
+
+@fault("way", outage=TAKE_OVER, lasts=CHECKS, downs=SERVERS, shows="the gateway")
+def island(site, director):
+    """Its switch loses the uplink; a neighbour on that side still answers."""
+    for each in site.directors:
+        each.host.ip(f"route add default via 192.0.2.{CLIENT}")
+    neighbour = f"192.0.2.{SERVERS[-1]}"
+    with inside(director.host.name, partial(socket.socket, type=socket.SOCK_DGRAM)) as sock:
+        sock.sendto(b"", (neighbour, 9))
+    until = time.monotonic() + SURVEY
+    wait_until(lambda: time.monotonic() > until, pause=POLL)
+    side = f'{{ "front{director.number}", "front{SERVERS[-1]}" }}'
+    rules = f"iifname {side} oifname != {side} drop; oifname {side} iifname != {side} drop;"
+    chain = f"type filter hook forward priority 0; {rules}"
+    site.switch.run(["nft", f"table bridge fault {{ chain lose {{ {chain} }}; }}"])
+    yield
+    site.switch.run(["nft", "delete table bridge fault"])
+    for each in site.directors:
+        each.host.ip("route delete default")
 
 
 @fault("sync", "sync", unsyncs=True)

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 from support.stories import side_by_side
-from support.two_networks import BACK, FRONT, Shape, two_networks
+from support.two_networks import BACK, CLIENT, FRONT, PORT, Shape, address, two_networks
 from support.vrrp_lan import HAS_KEEPALIVED, Keepalived
 from support.waiting import wait_until
 
@@ -82,7 +82,88 @@ def without_the_keyword(folder):
         assert "front MASTER (150) MASTER (120)" in nodes
 
 
-ends, test_story = side_by_side([the_master_loses_a_link, without_the_keyword])
+def firewall(director, *admitted):
+    """Let the firewall of *director* drop all IP packets but the *admitted* ones."""
+    rules = "".join(f"{rule} accept; " for rule in admitted)
+    chains = (
+        f"chain {hook} {{ type filter hook {hook} priority 0; policy drop; {rules}}};"
+        for hook in ("input", "output")
+    )
+    table = "table inet firewall"
+    text = f"{table}\ndelete {table}\n{table} {{ {' '.join(chains)} }}\n"
+    director.host.run(["nft", "-f", "-"], input_text=text)
+
+
+def one_master_stays(site, director):
+    """Wait for several master-down times, and hold that only *director* has served."""
+    rounds = len(site.traffic.sent) + 80
+    wait_until(lambda: len(site.traffic.sent) > rounds)
+    assert site.holders() == [director]
+    site.traffic.wait_for(director)
+
+
+def firewalls_close(folder, **shape):
+    services = (f"udp dport {PORT}", f"udp sport {PORT}", "icmpv6 type { 135, 136 }")
+    with two_networks(folder, Shape(interval=0.5, **shape)) as (site, first, second):
+        site.traffic.answers_from_virtual = True
+        site.start()
+        wait_for_neighbours(site)
+        site.lose(ADVERTS)
+        site.lose("udp dport 7443")
+        one_master_stays(site, first)  # by its pings
+        site.repair()
+        for director in (second, first):
+            firewall(director, *services)
+        one_master_stays(site, first)  # by its clients
+        assert not second.daemon.events("vrrp_state_changed", new="MASTER")
+        firewall(first)
+        site.traffic.wait_for(second)
+        second.host.run(["nft", "flush ruleset"])
+        wait_until(lambda: site.holders() == [second])
+        wait_until(lambda: "which gets no answer over IP" in explained(first))
+
+
+ends, test_story = side_by_side([the_master_loses_a_link, without_the_keyword, firewalls_close])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("shape", [{"family": 6}, {"lines": "use_vmac"}, {"group": True}], ids=str)
+def test_a_master_behind_a_firewall_stays_while_it_serves(tmp_path, shape):
+    firewalls_close(tmp_path, **shape)
+
+
+@pytest.mark.long
+@pytest.mark.ipvs  # only that kernel has bonds and VLANs
+def test_a_tracked_port_of_a_bond_below_a_vlan_delays_nothing(tmp_path):
+    tracked = "track_interface {\nwire\nbond0\n}\ntrack_file {\nbroken weight impaired\n}"
+    with two_networks(tmp_path, Shape(lines=tracked)) as (site, first, second):
+        for director in (first, second):
+            port, own = f"{FRONT}-{director.number}", address(FRONT, director.number)
+            site.switch.ip(
+                f"link set {port} nomaster",
+                f"link add name tag{director.number} link {port} up master {FRONT} type vlan id 5",
+            )
+            director.host.ip(
+                f"link set {FRONT} down", f"address flush dev {FRONT}",
+                f"link set {FRONT} name wire", "link add bond0 type bond mode active-backup",
+                "link set wire master bond0", "link set bond0 up",
+                f"link add name {FRONT} link bond0 up type vlan id 5",
+                f"address add {own}/24 dev {FRONT}",
+                f"route add default via {address(FRONT, CLIENT)}",
+            )  # fmt: skip
+            file = f"track_file broken {{\nfile {tmp_path / director.name}\ninit_file 0\n}}\n"
+            director.daemon.file.write_text(file + director.daemon.file.read_text())
+        site.start()
+        began = time.monotonic()
+        (tmp_path / first.name).write_text("1")
+        assert second.wait_for("vrrp_state_changed", since=began, new="MASTER").seen < began + 3
+        site.traffic.wait_for(second)
+        (tmp_path / first.name).write_text("0")
+        site.traffic.wait_for(first)
+        assert not [line for it in (first, second) for line in problem_lines(it.snapshot())]
+        site.lose("iifname tag1")
+        wait_until(lambda: site.holders() == [second])
+
 
 VARIANTS = {
     "plain": Shape(),

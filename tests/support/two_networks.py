@@ -30,6 +30,7 @@ NETWORKS = {FRONT: ("192.0.2.", "2001:db8::"), BACK: ("198.51.100.", "2001:db8:1
 CLIENT, VIRTUAL = 9, 100
 """The last numbers of their addresses."""
 PORT = 7
+IP_PKTINFO = 8
 PRIORITIES = (150, 120, 100)
 BRIDGE = "fe80::b"
 SEPARATE = {"ipv4/conf/all/arp_ignore": "1", "ipv4/conf/all/arp_announce": "2"}
@@ -117,6 +118,8 @@ class Traffic:
 
         self._client = open_socket(site.client, 0)
         self._servers = {open_socket(it.host, PORT): it.number for it in site.directors}
+        self.answers_from_virtual = False
+        """Otherwise the kernel chooses the source of an answer; with IPv4, the own address."""
         self.sent = []
         self._answers = defaultdict(set)
         """By round, the address and the director of each answer."""
@@ -143,7 +146,10 @@ class Traffic:
             turn, index, director = map(int, data.split())
             self._answers[turn].add((index, director))
         else:
-            sock.sendto(b"%s %d" % (data, self._servers[sock]), source)
+            virtual = parse_address(self._addresses[int(data.split()[1])])
+            origin = [(socket.IPPROTO_IP, IP_PKTINFO, bytes(4) + virtual + bytes(4))]
+            origin *= self.answers_from_virtual and len(virtual) == 4
+            sock.sendmsg([b"%s %d" % (data, self._servers[sock])], origin, 0, source)
 
     def server(self, turn):
         """Return the number of the director that has answered at all addresses in a round."""

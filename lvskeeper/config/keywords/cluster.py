@@ -78,6 +78,6 @@ KEYWORDS: Final = (
         "watch_links",
         "The nodes send each other signed heartbeats over every link of their VRRP instances. If a "
         "link keeps its carrier but passes no packets, both test it, and the addresses go to the "
-        "node that passes. If only adverts are lost, one master remains.",
+        "node that passes. If only adverts are lost, a master that can serve remains the only one.",
     ),
 )

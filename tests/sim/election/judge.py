@@ -14,7 +14,7 @@ from typing import NamedTuple
 from sim.election.code import CURRENT, RELEASE
 from sim.election.faults import FAULTS, OF_LINKS, ORDERS
 from sim.election.limits import limit_of
-from sim.election.network import ADVERT, BACK, DATAGRAM, FRONT, OWN
+from sim.election.network import ADVERT, BACK, DATAGRAM, FRONT, IN, OUT, OWN
 from sim.election.setups import KEEPALIVED, NAMES, SERVICE, Setup
 from sim.election.story import SAMPLE, play, play_endings
 
@@ -126,6 +126,9 @@ def _worse(setup, own, plain):
 def _kept_back(setup, own):
     holders = own.site.holders
     acts = setup.weight in {"impaired", "0", SERVICE} or "nopreempt" not in setup.lines
+    if setup.weight == SERVICE:  # without reports, no director knows of the failure
+        ports = (machine.ports[FRONT] for machine in own.site.machines)
+        acts = all(port.passes(way, ADVERT) for port in ports for way in (IN, OUT))
     if acts and holders and _able(own) and not any(machine.healthy for machine in holders):
         yield "a failed director keeps the address"
 

@@ -17,8 +17,9 @@ BLIND = "only traffic shows that the master can serve"
 IMPAIRED = "an impaired director gets no adverts"
 LISTENS = "a director that waits would start as master"
 NO_CONDITION = "the master publishes no condition"
+FORCED = "you force a handover"
 OLDER = "the peer runs an older version"
-LIMITS = NO_EVIDENCE, BRIEF_FAULT, UNNOTICED, BLIND, IMPAIRED, LISTENS, NO_CONDITION, OLDER
+LIMITS = NO_EVIDENCE, BRIEF_FAULT, UNNOTICED, BLIND, IMPAIRED, LISTENS, NO_CONDITION, FORCED, OLDER
 REPAIRED_AFTER = {"flap": BRIEF, "reboot": SPANNING_TREE}
 
 
@@ -44,6 +45,7 @@ def limit_of(setup, story, own, violation):
         NO_CONDITION: KEEPALIVED in setup.versions
         and bool(names & {"force", "no_ports"})
         and any(machine.plain and not machine.healthy for machine in holders),
+        FORCED: "force" in names and violation.startswith("a failed"),
         OLDER: setup.watch and RELEASE in setup.versions,
     }
     return next((name for name in LIMITS if limits[name]), None)

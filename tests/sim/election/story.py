@@ -147,7 +147,7 @@ def play_endings(setup, steps, endings, examine, *, plain):
         reading, writing = os.pipe()
         if child := os.fork():
             os.close(writing)
-            with open(reading, "rb") as pipe:  # noqa: ASYNC230 - the simulated time stands still
+            with os.fdopen(reading, "rb") as pipe:
                 data = pipe.read()
             assert os.waitpid(child, 0)[1] == 0, f"{setup} {steps} {last}"  # noqa: ASYNC222
             return pickle.loads(data)

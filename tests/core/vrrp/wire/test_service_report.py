@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
 from lvskeeper.core.vrrp.wire.auth_hmac import HmacAuth, HmacKey
-from lvskeeper.core.vrrp.wire.packet import GROUP6
-from lvskeeper.core.vrrp.wire.peer_message import seal
+from lvskeeper.core.vrrp.wire.packet import GROUP6, ChecksumKind
+from lvskeeper.core.vrrp.wire.packet import summed as has_right_checksum
+from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage, seal, summed, unseal
 from lvskeeper.core.vrrp.wire.service_report import MAX_ENTRIES, Entry, Report, decode, message_of
 from lvskeeper.core.vrrp.wire.validate import Peer, Received, Rules, received_ipv6
 from lvskeeper.units import parse_address
@@ -56,3 +57,12 @@ def test_a_changed_one_is_ignored(at: int, new: bytes, cut: int) -> None:
     data = encode(REPORT, PLAIN, WALL)
     changed = data[:at] + new + data[at + cut :]
     assert decode(received(changed), PLAIN, WALL) == (REPORT if changed == data else None)
+
+
+@pytest.mark.parametrize("rules", [PLAIN, PASSWORD, KEYED])
+@pytest.mark.parametrize("content", [b"odd", b"even"])
+def test_a_question_has_a_right_checksum(rules: Rules, content: bytes) -> None:
+    question, kind = PeerMessage(QUESTION, b"director", content, 0, False), ChecksumKind.STANDARD
+    packet = received(summed(seal(question, rules, WALL), SOURCE, GROUP6, kind))
+    assert has_right_checksum(packet.message, SOURCE, GROUP6, kind)
+    assert unseal(packet, rules, WALL) == question

@@ -1,0 +1,93 @@
+"""Which heartbeats count, and how large they are."""
+
+import pytest
+from msgspec.structs import replace
+
+from lvskeeper.core.election.election import Election
+from lvskeeper.core.vrrp.links import heartbeat as wire
+from lvskeeper.core.vrrp.links.link import MAX_GATEWAYS, MAX_NEIGHBOURS
+from lvskeeper.core.vrrp.links.sender import Send
+from lvskeeper.core.vrrp.links.spec import Timing, Unit, WatchSpec
+from lvskeeper.core.vrrp.links.watch import LinkWatch
+from lvskeeper.core.vrrp.machine.router import Router
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.units import parse_address
+
+KEY, SOURCE = InstanceKey("eth0", 6, 1), parse_address("fe80::1")
+SPEC = InstanceSpec(KEY, "web", SOURCE, addresses=(parse_address("2001:db8::100"),))
+MAX_PAYLOAD = 1280 - 40 - 8
+"""Of UDP in the smallest MTU of IPv6."""
+
+
+class Director:
+    def __init__(self, node, session, specs=(SPEC,)):
+        units = tuple(Unit((spec.key,), (spec.key.interface, "eth1")) for spec in specs)
+        others = dict.fromkeys({1, 2, 3} - {node}, "")
+        self.watch = LinkWatch(WatchSpec(node, others, units, Timing.of(specs)), specs, session)
+        self.watch.follow({name: True for unit in units for name in unit.links}, 0.0)
+        self.election = Election("", bytes(8))
+        self.election.follow(Router(specs), {})
+        self.election.follow_links(self.watch)
+
+    def beat(self, now):
+        return [effect for effect in self.election.on_beat(now) if isinstance(effect, Send)]
+
+    def copy(self, now):
+        return self.watch.on_sent([(KEY, 100, SOURCE)], (), now)
+
+    def receive(self, sent, now):
+        return [found for link, it in sent for found in self.watch.on_heartbeat(link, it, now)]
+
+
+def exchange(first, second, start, rounds=4):
+    for now in (start + turn / 4 for turn in range(rounds)):
+        second.receive(first.beat(now), now)
+        first.receive(second.beat(now), now)
+
+
+def test_a_replayed_session_holds_no_backup_back_and_displaces_no_peer():
+    old, listener = Director(1, 11), Director(2, 21)
+    exchange(old, listener, 1.0)
+    captured = [*old.beat(2.0), *old.copy(2.0)]
+    assert listener.receive(captured, 2.0)
+    assert not Director(2, 22).receive(captured, 50.0)
+    live, restarted = Director(1, 12), Director(2, 23)
+    exchange(live, restarted, 50.0)
+    assert not restarted.receive(captured, 51.0)
+    assert restarted.watch.peers.by_node[1].session == 12
+
+
+def test_a_heartbeat_proves_nothing_on_another_link():
+    first, second = Director(1, 11), Director(2, 21)
+    exchange(first, second, 1.0)
+    before = second.watch.links["eth1"].echoed
+    first.receive(second.beat(2.0), 2.0)
+    second.receive([("eth1", it) for link, it in first.beat(2.1) if link == "eth0"], 2.1)
+    assert second.watch.links["eth1"].echoed == before
+
+
+def test_a_peer_that_is_reverted_to_a_snapshot_counts_again_at_once():
+    first, second = Director(1, 11), Director(2, 21)
+    exchange(first, second, 1.0, rounds=400)
+    reverted = Director(1, 11)  # its serials are old again
+    exchange(reverted, second, 101.0)
+    assert second.receive(reverted.copy(102.0), 102.0)
+
+
+@pytest.mark.parametrize("links", [1, 255])
+def test_heartbeats_fit_into_the_smallest_mtu(links):
+    specs = [
+        replace(SPEC, key=InstanceKey(f"a-long-name.{n % links}", 6, n)) for n in range(1, 256)
+    ]
+    director, hosts = (
+        Director(1, 2**63 - 1, specs),
+        [bytes([n]) * 16 for n in range(MAX_NEIGHBOURS)],
+    )
+    for node in (2, 3):
+        director.receive(Director(node, 2**63 - node, specs).beat(1.0), 1.0)
+    for link in director.watch.links.values():
+        link.on_neighbours(hosts, hosts[:MAX_GATEWAYS])
+    adverts = [(spec.key, 254, SOURCE) for spec in specs]
+    sent = [*director.beat(1.1), *director.watch.on_sent(adverts, (), 1.1)]
+    assert max(len(wire.encode(heartbeat, b"token")) for _, heartbeat in sent) <= MAX_PAYLOAD
