@@ -3,8 +3,9 @@
 from dataclasses import replace
 from random import Random
 
+import msgspec
 import pytest
-from sim.election.code import RELEASE
+from sim.election.code import RELEASE, code_of
 from sim.election.findings import FINDINGS
 from sim.election.judge import MIXED, SETUPS, stories_of, verdict
 from sim.election.limits import LIMITS
@@ -82,6 +83,18 @@ def test_the_wait_for_the_masters_orders_is_bounded():
     assert events == ["vrrp_takeover_waits", "vrrp_wait_expired"]
 
 
+def as_stored_by(version, saved, reader):
+    """Return the stored orders after *version* has read and written them."""
+    for code in map(code_of, (version, reader)):
+        saved = msgspec.json.decode(msgspec.json.encode(saved), type=code.orders._Saved)
+    return saved
+
+
+def test_a_forced_handover_outlasts_a_restart():
+    outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
+    assert (outcome.before, outcome.takeovers) == (["b"], [])
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("watch", [False, True])
 @pytest.mark.parametrize("versions", [("current", RELEASE), (RELEASE, "current")], ids="+".join)
@@ -92,6 +105,9 @@ def test_a_handover_lasts_beside_a_release(versions, watch):
         for step, holder in (("restart@a", "b"), ("stop@b", "a"), ("restart@b", "b")):
             await site.run(10, step)
             assert [machine.name for machine in site.holders] == [holder]
+        site.machines[0].saved = as_stored_by(versions[1], site.machines[0].saved, versions[0])
+        await site.run(10, "restart@a")
+        assert [machine.name for machine in site.holders] == ["b"]
         await site.run(10, "program_dies@b")
         return site.served[-1][1], sum(name is None for at, name in site.served if at > 5)
 

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 from sim.election.faults import EVERYTHING
-from sim.election.network import BACK, FRAME, FRONT, IN, OUT
+from sim.election.network import BACK, FRAME, FRONT, IN, OUT, OWN
 from sim.election.setups import KEEPALIVED, Setup
 from sim.election.story import simulate
 from sim.world import SCHEDULES
@@ -108,6 +108,30 @@ async def test_a_pair_behind_a_firewall_for_services_only_has_one_master(site, t
     if traffic:
         await site.run(SETTLED, "closed@a")
         assert (masters(site), site.served[-1][1]) == ("b", "b")
+
+
+@pytest.mark.parametrize("phase", [0.0, 0.1, 0.2])
+@on(replace(PAIR, joined_on=OWN))
+async def test_a_master_that_serves_stays_through_a_pause_of_the_pings(site, phase):
+    await site.run(SETTLED + phase, "no_adverts")
+    for _ in range(2):
+        site.network.pings = False
+        await site.run(3)
+        site.network.pings = True
+        await site.run(SETTLED)
+    assert (masters(site), successors(site)) == ("a", "")
+
+
+@on(replace(PAIR, joined_on=OWN))
+async def test_a_service_without_replies_has_one_master_again_when_the_pings_return(site):
+    await site.run(SETTLED, "no_adverts")
+    site.network.has_replies = False
+    for _ in range(2):
+        site.network.pings = False
+        await site.run(3)
+        site.network.pings = True
+        await site.run(SETTLED)
+        assert masters(site) == "a"
 
 
 @pytest.mark.parametrize(("silent", "serves"), [("a", "b"), ("b", "a")])

@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.fitness import Facts, Health, problem_of
-from lvskeeper.core.election.handover import Handover
+from lvskeeper.core.election.handover import Handover, Terms
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Inquiry
 from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
 from lvskeeper.core.election.waits import Delay, Waiting
@@ -60,11 +60,11 @@ class _Seat:
         self.stranger_queried = -inf
         self._highest = 0
 
-    def reduction(self, instance: Instance) -> int:
-        """Return by how much reloads have lowered the priority of a master: it should leave."""
-        base = instance.spec.priority
-        self._highest = max(self._highest, base) if instance.state is State.MASTER else 0
-        return max(0, self._highest - base)
+    def fall(self, instance: Instance) -> int:
+        """Return how far the priority of a master has fallen, also by a reload or a file."""
+        priority = instance.verdict.priority.total
+        self._highest = max(self._highest, priority) if instance.state is State.MASTER else 0
+        return max(0, self._highest - priority)
 
 
 @final
@@ -133,20 +133,19 @@ class Election:
             if seat.handover is not None and effect.key in self._router.instances:
                 seat.handover.on_change(self._router.instances[effect.key], effect, now)
 
-    def set_orders(self, unchecked: Mapping[InstanceKey, bool]) -> None:
-        """Hand over exactly these instances, each with whether no peer had answered."""
+    def set_orders(self, orders: Mapping[InstanceKey, Terms]) -> None:
+        """Hand over exactly the instances that have *orders*."""
         for key, seat in self._seats.items():
-            if (seat.handover.unchecked if seat.handover else None) != unchecked.get(key):
-                seat.handover = Handover(unchecked=unchecked[key]) if key in unchecked else None
+            if (seat.handover.terms if seat.handover else None) != orders.get(key):
+                seat.handover = Handover(orders[key]) if key in orders else None
                 self._changed.add(key)
 
-    def leave(self, keys: Iterable[InstanceKey], now: float) -> None:
+    def leave(self, keys: Iterable[InstanceKey]) -> None:
         """Let the masters among *keys*, which have just got an order, give up their role."""
         for key in keys:
             if (old := self._seats[key].handover) is not None:
-                new = self._seats[key].handover = Handover(unchecked=old.unchecked)
-                peers = self.peers.published(key, self._own.get(key, Condition()), now)
-                new.begin(self._router.instances[key], peers)
+                is_master = self._router.instances[key].state is State.MASTER
+                self._seats[key].handover = Handover(old.terms, leaving=is_master)
                 self._changed.add(key)
 
     def stop(self, keys: Iterable[InstanceKey]) -> None:
@@ -324,7 +323,7 @@ class Election:
             master=first.state is State.MASTER,
             able=health.able and first.key not in self._stopped,
             impaired=health.impaired,
-            lowered=health.lowered + self._seats[first.key].reduction(first),
+            lowered=max(health.lowered, self._seats[first.key].fall(first)),
             leaving=order is not None and order.leaving,
             handed_over=order is not None,
         )

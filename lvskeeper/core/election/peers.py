@@ -29,6 +29,8 @@ class Doubt(NamedTuple):
     """Of the instance there, as a clause without subject."""
     services: tuple[str, ...] = ()
     """What the directors lack to keep the virtual servers and their connections, as sentences."""
+    lowered: int = 0
+    """The priority that the peer has lost."""
 
 
 @final
@@ -73,7 +75,7 @@ class PeerConditions:
             since = max(now - SERVICES_TIMEOUT, instance.since)
             for at, peer in enumerate(peers):
                 found = answers.get(peer.source)
-                if any(self._lacks(instance, found, since)) if found else not order.unchecked:
+                if any(self._lacks(instance, found, since)) if found else not order.terms.unchecked:
                     peers[at] = replace(peer, master=False, waits=True)
         return tuple(peers or filter(None, [order.assumed(own)]))
 
@@ -101,7 +103,7 @@ class PeerConditions:
             return None
         answer, (problem, services) = answers[best.source].answer, lacks[best.source]
         problem = answer.problem or problem or _why_not(peers[best.source], answer, own)
-        return Doubt(key, answer.name, problem, services)
+        return Doubt(key, answer.name, problem, services, best.lowered)
 
     def successors(
         self, keys: Iterable[InstanceKey], since: float, now: float

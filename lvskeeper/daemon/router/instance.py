@@ -73,6 +73,8 @@ class Order(Struct, frozen=True):
     reason: str
     unchecked: bool
     """Whether no peer has answered the question whether it is ready."""
+    lowered: int = 0
+    """The priority that the peer had lost, if the order was forced. Older versions ignore it."""
 
     def view(self, now: float) -> HandoverView:
         """Return it for operators."""

@@ -77,7 +77,8 @@ def code_of(version):
         try:
             code = Code()
             assert code.driver.__file__.startswith(folder)
-            msgspec.json.Decoder(code.specs.RouterSpec)  # it resolves names by their modules
+            for kind in (code.specs.RouterSpec, code.orders._Saved):
+                msgspec.json.Decoder(kind)  # it resolves names by their modules
             return code
         finally:
             for name in [name for name in sys.modules if name.partition(".")[0] == "lvskeeper"]:

@@ -18,8 +18,22 @@ IMPAIRED = "an impaired director gets no adverts"
 LISTENS = "a director that waits would start as master"
 NO_CONDITION = "the master publishes no condition"
 FORCED = "you force a handover"
+UNTRACKED = "the peer has a failure that nothing tracks"
+DEAF = "a director that waits receives no adverts"
 OLDER = "the peer runs an older version"
-LIMITS = NO_EVIDENCE, BRIEF_FAULT, UNNOTICED, BLIND, IMPAIRED, LISTENS, NO_CONDITION, FORCED, OLDER
+LIMITS = (
+    NO_EVIDENCE,
+    BRIEF_FAULT,
+    UNNOTICED,
+    BLIND,
+    IMPAIRED,
+    LISTENS,
+    NO_CONDITION,
+    FORCED,
+    UNTRACKED,
+    DEAF,
+    OLDER,
+)
 REPAIRED_AFTER = {"flap": BRIEF, "reboot": SPANNING_TREE}
 
 
@@ -46,6 +60,13 @@ def limit_of(setup, story, own, violation):
         and bool(names & {"force", "no_ports"})
         and any(machine.plain and not machine.healthy for machine in holders),
         FORCED: "force" in names and violation.startswith("a failed"),
+        UNTRACKED: violation == "a handover fails clients"
+        and all(
+            machine.healthy and not own.site.network.could_serve(machine) for machine in holders
+        ),
+        DEAF: is_worse
+        and (setup.waits or bool(names & {*ORDERS, "no_ports"}))
+        and any(_is_deaf(machine) for machine in holders),
         OLDER: setup.watch and RELEASE in setup.versions,
     }
     return next((name for name in LIMITS if limits[name]), None)
@@ -62,6 +83,10 @@ def _vouches(machine):
 
 def _proof(machine):
     return (evidence := _evidence(machine)) and evidence.findings.proof
+
+
+def _is_deaf(machine):
+    return not machine.ports[machine.setup.advert_links[0]].passes(IN, ADVERT)
 
 
 def _drops_only_input(machine):

@@ -53,6 +53,7 @@ class Network:
 
     def __init__(self, loop, *, cloud=False, gateway=True, pings=True):
         self.loop, self.cloud, self.has_gateway, self.pings = loop, cloud, gateway, pings
+        self.has_replies = True
         self.machines, self._arrival = [], 0.0
         self.gateway, self.host = (Port(FRONT, address(FRONT, it)) for it in (GATEWAY, HOST))
         self.server = Port(BACK, address(BACK, GATEWAY))
@@ -118,7 +119,11 @@ class Network:
             served = served and back in machine.holds and self.server.cache.get(back) is machine
         own = machine.ports[FRONT]
         if traffic and own.island == self.gateway.island and SERVICE not in own.loses[IN]:
-            replies = machine.works and not any(SERVICE in it for it in own.filters.values())
+            replies = (
+                self.has_replies
+                and machine.works
+                and not any(SERVICE in it for it in own.filters.values())
+            )
             for link in machine.setup.needs:
                 machine.on_traffic(link, answered=replies)
         return machine if served else None

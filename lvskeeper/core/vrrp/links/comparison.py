@@ -82,6 +82,11 @@ class Comparison:
         found = self._differences.get(node)
         return (found.reach, found.proof) if found else (None, None)
 
+    def is_ahead_of(self, node: int) -> bool:
+        """Return whether the links of the peer *node* are known to be worse."""
+        found = self._differences.get(node)
+        return found is not None and found.direction < 0 and found.reach is not None
+
     def decide(
         self, links: Sequence[Link], proof: Proof | None, rivals: Iterable[Rival], now: float
     ) -> None:

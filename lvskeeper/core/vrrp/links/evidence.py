@@ -95,7 +95,9 @@ class Evidence:
             self.comparison.end_wait(now)
         self.is_master = situation.master
         self.tapped = [link.name for link in self.tested_links if test and test.needs_traffic]
-        self.vouches = proof > Proof.NONE
+        is_best = all(self.comparison.is_ahead_of(rival.peer.node) for rival in able)
+        if rivals:  # to lose the peers is no evidence
+            self.vouches = proof > Proof.NONE or is_best
         for link, rival in product(ways, able):
             if not self._is_split(link, rival):
                 continue
@@ -130,7 +132,7 @@ class Evidence:
 
     def _is_split(self, link: Link, rival: Rival) -> bool:
         """Return whether *link* no longer reaches all peers, and no test shows whose end works."""
-        has_carried = link.echoed > -inf or link.has_adverts or not rival.vouches
+        has_carried = link.echoed > -inf or not rival.vouches
         is_even = self.comparison.counted(rival.peer.node)[0] is None
         return link.up and not link.is_shared and has_carried and is_even
 

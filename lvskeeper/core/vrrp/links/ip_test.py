@@ -13,8 +13,8 @@ from lvskeeper.core.vrrp.order import Proof
 from lvskeeper.units import Address
 
 PING_INTERVAL: Final = 0.2
-ANSWER_TIMEOUT: Final = 0.7
-"""Seconds without an answer over IP after which there is none: three pings."""
+ANSWER_TIMEOUT: Final = 0.95
+"""Seconds without an answer over IP after which there is none; traffic counts in the last half."""
 LATE_ANSWER: Final = 0.4
 """Seconds without an answer after which the result is open again."""
 PEER_TIMEOUT: Final = 1.5
@@ -67,6 +67,8 @@ class IpTest:
         self._requested = inf
         """When the first request came after the last reply."""
         self._is_refuted = False
+        self._was_mute = False
+        """Whether its own firewall was the cause; as a backup, it cannot see that."""
 
     def on_peer_answer(self, way: str, now: float) -> None:
         """Note a peer's answer to a question that went the *way* of adverts."""
@@ -83,16 +85,15 @@ class IpTest:
         answered = min((link.answered for link in signs), default=-inf)
         silence = now - max(answered, self._since)
         served = max((link.served for link in signs), default=-inf)
-        requested = max((link.requested for link in signs), default=-inf)
-        if served >= max(requested, self._since) or served >= self._requested:
+        self._follow_requests(signs, served, mute=mute)
+        if answered >= self._since and silence <= LATE_ANSWER and not (mute or self._was_mute):
+            # Some services never reply, so requests alone do not count against a ping.
             self._requested, self._is_refuted = inf, False
-        elif requested > max(self._since, self._peer_answered):
-            self._requested = min(self._requested, requested)
-            self._is_refuted |= requested - self._requested >= REPLY_TIMEOUT
         reaches_peer = now - self._peer_answered <= PEER_TIMEOUT
+        has_served = served > max(answered, self._since)
         if reaches_peer or (silence <= ANSWER_TIMEOUT and not self._is_refuted):
             self.proof = Proof.ANSWER
-        elif not self._is_refuted and (served > max(answered, self._since) or not passed):
+        elif not self._is_refuted and (has_served or not passed):
             self.proof = Proof.TRAFFIC
         else:
             self.proof = Proof.NONE
@@ -100,5 +101,14 @@ class IpTest:
         self.is_new = self.is_new and not self.has_result
         self.failed_at = min(self.failed_at, now) if self.proof < Proof.ANSWER else inf
         self.needs_traffic = not reaches_peer and (
-            mute or self._is_refuted or silence > PING_INTERVAL * 1.5
+            mute or self._is_refuted or silence > LATE_ANSWER
         )
+
+    def _follow_requests(self, signs: Collection[IpSigns], served: float, *, mute: bool) -> None:
+        requested = max((link.requested for link in signs), default=-inf)
+        if served >= max(requested, self._since) or served >= self._requested:
+            self._requested, self._is_refuted = inf, False
+        elif requested > max(self._since, self._peer_answered):
+            self._requested = min(self._requested, requested)
+            self._is_refuted |= requested - self._requested >= REPLY_TIMEOUT
+        self._was_mute = self._is_refuted and (mute or self._was_mute)

@@ -291,7 +291,10 @@ class LinkWatch:
             self._states[unit] = state
             self.changed.update(unit.members)
         for link in evidence.tested_links:
-            if neighbours := self._signs[link.name].ping(link.neighbours, now):
+            # Where no heartbeat has ever passed, the gateway may be this machine's hypervisor.
+            unusable = link.gateways if link.echoed == -inf else ()
+            targets = tuple(address for address in link.neighbours if address not in unusable)
+            if neighbours := self._signs[link.name].ping(targets, now):
                 yield Ping(link.name, neighbours)
         self.tapped.update(evidence.tapped if situation.master else ())
         for rival in (rival for rival in rivals if not rival.vouches):

@@ -169,7 +169,9 @@ def evaluate(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Stat
             (impairments if track.impairs else faults).add(fault)
         else:
             terms += [Term(track.id, term)] * bool(term)
-            if (loss := max(0, -track.weight if track.reverse else track.weight) - term) > 0:
+            # The number in a file may be a preference, so only a negative term is a failure.
+            best = 0 if track.id.kind is TrackKind.FILE else _term(track, Status(not track.reverse))
+            if (loss := (best or 0) - term) > 0:
                 losses.append(Term(track.id, loss))
     return Verdict(
         PrioritySum(base, tuple(terms)), frozenset(faults), frozenset(pending),

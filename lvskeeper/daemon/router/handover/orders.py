@@ -11,6 +11,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.election.handover import Terms
 from lvskeeper.core.election.peers import Doubt
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
@@ -72,7 +73,11 @@ class HandoverOrders:
         orders = {key: runtime.handover for key, runtime in runtimes.items()}
         with self._driver.turn():
             self._driver.election.set_orders(
-                {key: order.unchecked for key, order in orders.items() if order}
+                {
+                    key: Terms(order.unchecked, order.lowered)
+                    for key, order in orders.items()
+                    if order
+                }
             )
 
     def _masters(self, keys: Iterable[InstanceKey]) -> list[InstanceKey]:
@@ -89,14 +94,15 @@ class HandoverOrders:
             if notes and not request.force:
                 hint = "Nothing was changed. To hand over anyway, add --force."
                 raise RequestError("refused", "; ".join(notes), hint)
-            self._begin(request, by, unchecked=not all(doubt.peer for doubt in doubts))
+            self._begin(request, by, doubts)
         self.store()
         return self.progress(notes)
 
     def _sentences(self, doubts: Collection[Doubt]) -> Iterator[str]:
         found: dict[tuple[str, str], list[str]] = {}
-        for key, peer, problem, _ in doubts:
-            found.setdefault((peer, problem), []).append(self._driver.runtimes[key].name)
+        for doubt in doubts:
+            name = self._driver.runtimes[doubt.key].name
+            found.setdefault((doubt.peer, doubt.problem), []).append(name)
         if names := found.get(("", "")):
             yield (
                 f"cannot know whether a backup is ready for {in_words(names)}: there is none, or "
@@ -121,17 +127,19 @@ class HandoverOrders:
             raise RequestError("refused", "the configuration has no VRRP instance")
         return [*dict.fromkeys(key for name in names or known for key in units[name])]
 
-    def _begin(self, request: OrderHandover, by: str, *, unchecked: bool) -> None:
+    def _begin(self, request: OrderHandover, by: str, doubts: Collection[Doubt]) -> None:
         keys = self._chosen(request.instances)
         names = [self._driver.runtimes[key].name for key in keys]
-        order = Order(self._loop.time(), by, escape_controls(request.reason), unchecked)
+        unchecked = not all(doubt.peer for doubt in doubts)
+        lowered = max((doubt.lowered for doubt in doubts), default=0)
+        order = Order(self._loop.time(), by, escape_controls(request.reason), unchecked, lowered)
         if request.instances:
             self._orders.update(dict.fromkeys(names, order))
         else:
             self._orders = {"": order}
         self.follow()
-        with self._driver.turn() as now:
-            self._driver.election.leave(keys, now)
+        with self._driver.turn():
+            self._driver.election.leave(keys)
         self._driver.emit(events.VrrpHandoverBegan(in_words(names, shown=8), by, order.reason))
 
     def _cancel(self, names: Collection[str], by: str) -> None:

@@ -127,10 +127,11 @@ class Heartbeats:
                 watch.on_answer(device, neighbour, now)
             for device, neighbour in self._transport.ping_answers():
                 watch.on_ping_answer(device, neighbour, now)
-            for device, arrived, left in self._transport.traffic(watch.tapped):
+            for device, arrived, left in self._transport.traffic():
                 watch.on_traffic(device, now, arrived=arrived, left=left)
             watch.follow(self._transport.link_states(), now)
             self._apply(self._driver.election.on_beat(now))
+            self._transport.tap(watch.tapped)
 
     def _send_copies(self) -> None:
         sent, self._sent = self._sent, []

@@ -193,15 +193,17 @@ class Transport:
         """Yield the neighbours that have answered a ping, each after its link."""
         return self._pinger.answers() if self._pinger else iter(())
 
-    def traffic(self, names: Collection[str]) -> Iterator[tuple[str, bool, bool]]:
-        """Watch the links *names*; yield whether packets of virtual addresses arrived, and left."""
+    def tap(self, names: Collection[str]) -> None:
+        """Watch the traffic of the virtual addresses on exactly the links *names*."""
         self._close_taps(names)
         for name in names:
             if name not in self._taps and (link := self._usable(name)) is not None:
                 with contextlib.suppress(OSError):  # then there is no evidence
                     self._taps[name] = TrafficTap(link, self._virtual)
-        for name, tap in self._taps.items():
-            yield name, *tap.read()
+
+    def traffic(self) -> Iterator[tuple[str, bool, bool]]:
+        """Yield the watched links, and whether packets have arrived and left since last time."""
+        return ((name, *tap.read()) for name, tap in self._taps.items())
 
 
 def _is_link_local(address: Address) -> bool:
