@@ -25,10 +25,12 @@ class Reach(NamedTuple):
 class Proof(IntEnum):
     """The evidence that a director passes IP packets, while its adverts do not arrive."""
 
-    NONE = 0
-    TRAFFIC = 1
+    REFUTED = 0
+    """Requests to its addresses get no reply."""
+    NONE = 1
+    TRAFFIC = 2
     """It has served clients, or nothing speaks against that."""
-    ANSWER = 2
+    ANSWER = 3
     """Another machine answers it, or there is no doubt."""
 
 

@@ -93,10 +93,10 @@ class IpTest:
         has_served = served > max(answered, self._since)
         if reaches_peer or (silence <= ANSWER_TIMEOUT and not self._is_refuted):
             self.proof = Proof.ANSWER
-        elif not self._is_refuted and (has_served or not passed):
-            self.proof = Proof.TRAFFIC
+        elif self._is_refuted:
+            self.proof = Proof.REFUTED
         else:
-            self.proof = Proof.NONE
+            self.proof = Proof.TRAFFIC if has_served or not passed else Proof.NONE
         self.has_result = reaches_peer or self.proof < Proof.ANSWER or now - answered <= LATE_ANSWER
         self.is_new = self.is_new and not self.has_result
         self.failed_at = min(self.failed_at, now) if self.proof < Proof.ANSWER else inf
