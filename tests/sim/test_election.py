@@ -90,6 +90,21 @@ def as_stored_by(version, saved, reader):
     return saved
 
 
+def test_the_last_advert_of_an_old_master_does_not_end_a_wait():
+    outcome = play(Setup((150, 130, 110), "impaired"), "no_ports@b program_dies@a")
+    assert (len(outcome.takeovers), outcome.served[-1][1]) == (1, "c")
+
+
+def test_a_master_whose_priority_has_fallen_does_not_hand_over_to_a_failed_peer():
+    async def work(site):
+        await site.start()
+        site.machines[0].update(setup=Setup((120, 100)))
+        await site.run(5, "program_dies@b")
+        return await site.take("handover@a")
+
+    assert simulate(Setup((200, 100)), work) is False
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])

@@ -184,6 +184,20 @@ class Election:
         self._is_published = True
         return effects
 
+    def on_sent(
+        self, adverts: Collection[tuple[InstanceKey, int, Address]], now: float
+    ) -> "list[links.Effect]":
+        """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
+        if (watch := self.watch) is None:
+            return []
+        instances = self._router.instances
+        masters = {
+            key
+            for key, _, _ in adverts
+            if key in instances and instances[key].state is State.MASTER
+        }
+        return [*watch.on_sent(adverts, masters, self.mute, now)]
+
     def on_last_beat(self, now: float) -> "list[links.Effect]":
         """Return the heartbeats of a director whose instances have stopped."""
         return [*self.watch.report(self._own, now)] if self.watch else []
@@ -291,8 +305,11 @@ class Election:
 
     def doubts(self, keys: Iterable[InstanceKey], since: float, now: float) -> list[Doubt]:
         """Return what speaks against a handover of *keys*; call :meth:`review` first."""
-        instances = self._router.instances
-        found = (self.peers.doubt(instances[key], self._own[key], since, now) for key in keys)
+        found = []
+        for key in keys:
+            # What its priority has fallen by as master no longer counts once it is backup.
+            own = replace(self._own[key], lowered=Health.of(self._router.unit(key)).lowered)
+            found.append(self.peers.doubt(self._router.instances[key], own, since, now))
         return [*filter(None, found)]
 
     # -- conditions

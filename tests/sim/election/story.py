@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import os
 import pickle
 import traceback
@@ -152,6 +153,7 @@ def play_endings(setup, steps, endings, examine, *, plain):
             assert os.waitpid(child, 0)[1] == 0, f"{setup} {steps} {last}"  # noqa: ASYNC222
             return pickle.loads(data)
         try:
+            gc.disable()  # a collection would copy all pages
             asyncio._set_running_loop(site.loop)
             os.write(writing, pickle.dumps(examine(last, await site.finish(last))))
             os._exit(0)

@@ -82,10 +82,13 @@ class Comparison:
         found = self._differences.get(node)
         return (found.reach, found.proof) if found else (None, None)
 
-    def is_ahead_of(self, node: int) -> bool:
-        """Return whether the links of the peer *node* are known to be worse."""
-        found = self._differences.get(node)
-        return found is not None and found.direction < 0 and found.reach is not None
+    def is_ahead_of(self, node: int, proof: Proof) -> bool:
+        """Return whether the peer *node* is known to have worse links, or less *proof*."""
+        if (found := self._differences.get(node)) is None:
+            return False
+        if found.reach is not None:
+            return found.direction < 0
+        return found.proof is not None and found.proof < proof
 
     def decide(
         self, links: Sequence[Link], proof: Proof | None, rivals: Iterable[Rival], now: float

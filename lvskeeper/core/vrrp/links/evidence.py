@@ -95,7 +95,7 @@ class Evidence:
             self.comparison.end_wait(now)
         self.is_master = situation.master
         self.tapped = [link.name for link in self.tested_links if test and test.needs_traffic]
-        is_best = all(self.comparison.is_ahead_of(rival.peer.node) for rival in able)
+        is_best = all(self.comparison.is_ahead_of(rival.peer.node, proof) for rival in able)
         if rivals:  # to lose the peers is no evidence
             self.vouches = proof > Proof.NONE or is_best
         for link, rival in product(ways, able):

@@ -192,19 +192,21 @@ class LinkWatch:
     def on_sent(
         self,
         adverts: Collection[tuple[InstanceKey, int, Address]],
+        masters: Collection[InstanceKey],
         mute: Collection[InstanceKey],
         now: float,
     ) -> list[Send]:
         """Return the heartbeats with copies of *adverts*: their instance, priority and source.
 
-        The kernel has refused the adverts of the instances *mute*.
+        Only *masters* need evidence: a last advert holds no backup back. The kernel has refused
+        the adverts of the instances *mute*.
         """
         self._adverts.update((key, (priority, source)) for key, priority, source in adverts)
         copies = [
             CopiedAdvert(self._numbers[key][0], priority, self._specs[key].interval, source)
             for key, priority, source in adverts
             if key in self.evidence
-            and (not priority or self.evidence[key].copies(mute=key in mute))
+            and (not priority or key not in masters or self.evidence[key].copies(mute=key in mute))
         ]
         return [*self._sender.copies(copies, self.links, now)]
 

@@ -30,6 +30,8 @@ from lvskeeper.units import Address
 
 GIVE_WAY_DELAY: Final = 0.05
 """Seconds after the skew time of a better backup in which its first advert arrives."""
+ANNOUNCEMENTS_DELAY: Final = 0.1
+"""Seconds after an advert in which keepalived may announce; a take-over must come after that."""
 
 
 def on_compared(r: InstanceState, event: ev.Compared, _now: float) -> None:
@@ -70,20 +72,27 @@ def _follow_as_backup(r: InstanceState, now: float) -> None:
         if r.impaired and _leads(r, r.former) and _better_backup(r, r.former) is None:
             r.deadline = min(r.deadline, now + r.resignation_skew)
         return
-    latest = max(
-        filter(None, (r.master, r.discarded)), key=lambda claim: claim.received, default=None
-    )
-    if latest is None:
+    if (latest := _present_master(r, now)) is None:
         return
     if latest.priority >= r.priority or not r.spec.preempts:
         r.overdue = inf  # VRRP accepts this master too
     elif not defers_to(r, latest):
         if r.overdue != inf:
-            r.deadline, r.overdue = max(now, min(r.deadline, r.overdue)), inf
+            soonest = max(now, latest.received + ANNOUNCEMENTS_DELAY)
+            r.deadline, r.overdue = min(r.deadline, max(soonest, r.overdue)), inf
             r.discarded, r.former, r.renewal = latest, latest.address, None
     elif latest is r.discarded and r.overdue == inf and r.cause is Cause.SILENCE:
         defer(r, now)
         r.deadline, r.waits_for_group = max(now, latest.received + r.master_down), False
+
+
+def _present_master(r: InstanceState, now: float) -> Claim | None:
+    """Return the sender of the last advert, unless a stronger master makes it yield."""
+    master, other = r.master, r.discarded
+    if master is None or other is None:
+        return master or other
+    is_beaten = other.address != master.address and other.strength < master.strength
+    return master if is_beaten and not master.over(now) else other
 
 
 def defer(r: InstanceState, now: float) -> None:

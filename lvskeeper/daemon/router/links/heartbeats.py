@@ -135,8 +135,8 @@ class Heartbeats:
 
     def _send_copies(self) -> None:
         sent, self._sent = self._sent, []
-        if self.watch is not None and sent:
-            self._apply(self.watch.on_sent(sent, self._driver.election.mute, self._loop.time()))
+        if sent:
+            self._apply(self._driver.election.on_sent(sent, self._loop.time()))
 
     def _on_message(self, data: bytes, link: str, datagram: bool) -> None:
         if (heartbeat := wire.decode(data, self._token) if self._token else None) is None:

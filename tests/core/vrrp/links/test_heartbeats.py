@@ -34,7 +34,7 @@ class Director:
         return [effect for effect in self.election.on_beat(now) if isinstance(effect, Send)]
 
     def copy(self, now):
-        return self.watch.on_sent([(KEY, 100, SOURCE)], (), now)
+        return self.election.on_sent([(KEY, 100, SOURCE)], now)
 
     def receive(self, sent, now):
         return [found for link, it in sent for found in self.watch.on_heartbeat(link, it, now)]
@@ -89,5 +89,5 @@ def test_heartbeats_fit_into_the_smallest_mtu(links):
     for link in director.watch.links.values():
         link.on_neighbours(hosts, hosts[:MAX_GATEWAYS])
     adverts = [(spec.key, 254, SOURCE) for spec in specs]
-    sent = [*director.beat(1.1), *director.watch.on_sent(adverts, (), 1.1)]
+    sent = [*director.beat(1.1), *director.election.on_sent(adverts, 1.1)]
     assert max(len(wire.encode(heartbeat, b"token")) for _, heartbeat in sent) <= MAX_PAYLOAD
