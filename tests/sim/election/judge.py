@@ -203,7 +203,7 @@ def main():
                 for violation in (violation for violation, limit in found if not limit):
                     print(f"{setup} {' '.join((*steps, last))}: {violation}", flush=True)
                 if not (played := played + 1) % PROGRESS:
-                    print(f"{played} of {sum(map(len, endings.values()))}", flush=True)
+                    print(f"{played} of {sum(map(len, endings.values()))}", limits, flush=True)
     violated = limits.pop(None, 0)
     print(
         *(f"{count:6} under the limit '{name}'" for name, count in limits.most_common()), sep="\n"
