@@ -105,6 +105,19 @@ def test_a_master_whose_priority_has_fallen_does_not_hand_over_to_a_failed_peer(
     assert simulate(Setup((200, 100)), work) is False
 
 
+@pytest.mark.parametrize(("pause", "waits"), [(0, False), (20, True)])
+def test_a_reload_that_lowers_the_master_ends_only_the_waits_of_that_time(pause, waits):
+    async def work(site):
+        await site.start()
+        await site.run(10, "stop@a")
+        site.machines[1].update(setup=Setup((150, 50), waits=True))
+        await site.run(pause)
+        await site.run(10, "restart@a")
+        return site.served[-1][1]
+
+    assert simulate(Setup(waits=True), work) == "ab"[waits]
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])

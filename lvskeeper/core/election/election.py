@@ -19,7 +19,7 @@ import msgspec
 from msgspec.structs import replace
 
 from lvskeeper.core.election import effects as out
-from lvskeeper.core.election.fitness import Facts, Health, problem_of
+from lvskeeper.core.election.fitness import Facts, Fall, Health, problem_of
 from lvskeeper.core.election.handover import Handover, Terms
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Inquiry
 from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
@@ -58,13 +58,7 @@ class _Seat:
         self.peers: set[Address] = set()
         """Routers that have shown excluded addresses of this instance."""
         self.stranger_queried = -inf
-        self._highest = 0
-
-    def fall(self, instance: Instance) -> int:
-        """Return how far the priority of a master has fallen, also by a reload or a file."""
-        priority = instance.verdict.priority.total
-        self._highest = max(self._highest, priority) if instance.state is State.MASTER else 0
-        return max(0, self._highest - priority)
+        self.fall: Final = Fall()
 
 
 @final
@@ -84,6 +78,8 @@ class Election:
         self._changed: set[InstanceKey] = set()
         self._active: set[InstanceKey] = set()
         """The instances that ask for the conditions of their peers."""
+        self._fallen: set[InstanceKey] = set()
+        """The masters whose condition changes when their :class:`Fall` is over."""
         self._stopped: set[InstanceKey] = set()
         self._is_published = False
         self._tick = inf
@@ -104,6 +100,7 @@ class Election:
             seat.excluded = readiness.numbers_of(excluded.get(key, ()))
         self._own = {key: own for key, own in self._own.items() if key in self._seats}
         self._active.intersection_update(self._seats)
+        self._fallen.clear()
         self.mute.intersection_update(self._seats)
         self._changed, self._is_published = set(self._seats), False
 
@@ -164,18 +161,17 @@ class Election:
         """Give the instances what has changed, and ask the peers once a second."""
         if now < self._tick:
             return self.review(now)
-        self._changed |= self._active
-        effects, self._tick = self.review(now), inf
-        if self._active:
-            self._tick = now + QUESTION_INTERVAL
-            effects += self._poll(self._active, now)
-        return effects
+        self._changed |= self._active | self._fallen
+        self._tick = inf
+        effects = self.review(now)
+        return [*effects, *self._poll(self._active, now)] if self._active else effects
 
     def on_beat(self, now: float) -> "list[out.Effect | links.Effect]":
         """Test the links, and send the heartbeats."""
         if (watch := self.watch) is None:
             return []
-        effects: list[out.Effect | links.Effect] = [*watch.test(self._router, self.mute, now)]
+        mute = [key for key in self.mute if self._router.instances[key].state is State.MASTER]
+        effects: list[out.Effect | links.Effect] = [*watch.test(self._router, set(mute), now)]
         self._is_published = self._is_published and not watch.changed
         self._changed |= watch.changed
         watch.changed.clear()
@@ -327,6 +323,7 @@ class Election:
                 effects += self._review_unit(members, now)
         if new := self._active - before:
             effects += self._poll(new, now)
+        if self._active or self._fallen:
             self._tick = min(self._tick, now + QUESTION_INTERVAL)
         return effects
 
@@ -336,11 +333,13 @@ class Election:
         waits = [self._seats[member.key].waiting.reason(self._facts, now) for member in members]
         wait = next(filter(None, waits), "") or (evidence.findings.wait if evidence else "")
         order = self._seats[first.key].handover
+        fallen = self._seats[first.key].fall.of(first, now)
+        (self._fallen.add if fallen else self._fallen.discard)(first.key)
         shared = Condition(
             master=first.state is State.MASTER,
             able=health.able and first.key not in self._stopped,
             impaired=health.impaired,
-            lowered=max(health.lowered, self._seats[first.key].fall(first)),
+            lowered=max(health.lowered, fallen),
             leaving=order is not None and order.leaving,
             handed_over=order is not None,
         )

@@ -1,6 +1,7 @@
 """Whether this director is well: the one answer that its condition and all its messages have."""
 
 from collections.abc import Iterable, Sequence
+from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.machine.instance import Instance
@@ -28,7 +29,7 @@ class Facts(NamedTuple):
     shortage: str = ""
     """The resource that its checks lack."""
     lacks_connections: bool = False
-    orders_at: float | None = float("inf")
+    orders_at: float | None = inf
     """When it last compared the operators' orders with its peers; infinite if it needs none."""
 
     @property
@@ -76,6 +77,27 @@ class Health(NamedTuple):
         starting = any(member.verdict.waiting for member in members)
         names = ", ".join(dict.fromkeys(map(str, losses)))
         return cls(able and not stuck, impaired, starting, sum(losses.values()), names)
+
+
+@final
+class Fall:
+    """How far a master's priority has just fallen, also by a reload or by a number in a file.
+
+    That is no failure that lasts, but it means that a peer should take over now.
+    """
+
+    def __init__(self) -> None:
+        self._highest, self._since = 0, inf
+
+    def of(self, instance: Instance, now: float) -> int:
+        """Return the fall of *instance*; it counts for two master-down times."""
+        priority = instance.verdict.priority.total
+        is_over = instance.state is not State.MASTER or now - self._since > 2 * instance.master_down
+        if is_over or priority >= self._highest:
+            self._highest, self._since = priority, inf
+        else:
+            self._since = min(self._since, now)
+        return self._highest - priority
 
 
 def problem_of(instance: Instance, wait: str, *, handed_over: bool) -> str:

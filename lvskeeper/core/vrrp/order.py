@@ -51,7 +51,7 @@ class Condition(Struct, frozen=True, array_like=True):
     impaired: bool = False
     """Whether it is impaired, apart from what follows from this order."""
     lowered: int = 0
-    """The priority that it has lost by failures of tracked objects, or since it became master."""
+    """The priority that it has lost by failures of tracked objects, or has just lost as master."""
     proof: Proof = Proof.ANSWER
     leaving: bool = False
     """Whether it has been master ever since an operator's ``handover``."""

@@ -224,7 +224,7 @@ class LinkWatch:
     # -- each heartbeat
 
     def test(self, router: Router, mute: Collection[InstanceKey], now: float) -> list[Effect]:
-        """Test and compare. *mute* are the instances whose adverts the kernel refuses."""
+        """Test and compare. *mute* are the masters whose adverts the kernel refuses."""
         peers = [*self.peers.alive(now)]
         effects: list[Effect] = [*self._probe(peers, now), *self._announce(now)]
         lacking = set(self.copies.lacking(now))
@@ -249,7 +249,7 @@ class LinkWatch:
                     self._signs,
                     self.rivals(min(unit.members, key=self._numbers.__getitem__), now),
                     master,
-                    mute=master and any(key in mute for key in unit.members),
+                    mute=any(key in mute for key in unit.members),
                     only_copies=not lacking.isdisjoint(unit.members),
                 )
                 effects += self._decide(evidence, router, situation, now)
