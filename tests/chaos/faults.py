@@ -135,8 +135,9 @@ def handover(_site, director):
     director.command("handover", "--cancel")
 
 
-@fault("daemon way rules", at=(MASTER,), lasts=2 * TAKE_OVER)
+@fault("daemon way rules disk", at=(MASTER,), lasts=2 * TAKE_OVER)
 def handover_and_restart(_site, director):
+    """A full disk cannot store the order, and `status` says so."""
     director.command("handover")
     assert director.daemon.stop() == 0
     director.daemon.start()

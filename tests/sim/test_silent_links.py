@@ -134,6 +134,26 @@ async def test_a_service_without_replies_has_one_master_again_when_the_pings_ret
         assert masters(site) == "a"
 
 
+@on(replace(PAIR, layout="one"), started=False)
+async def test_a_gateway_that_never_answers_holds_no_director_back(site):
+    site.network.neighbours.pop(site.network.gateway.address)
+    site.network.neighbours.pop(site.network.host.address)
+    await site.start()
+    await site.run(YOUNG_TIMEOUT)
+    await site.run(MASTER_DOWN + 1, "silent_front@a")
+    assert "b" in masters(site)
+    await site.run(2, "power_off@a", "no_carrier@b")
+    await site.run(MASTER_DOWN + 1, "repair@b")
+    assert masters(site) == "b"
+
+
+@on(Setup((100, 100), lines="nopreempt", watch=True, cloud=True))
+async def test_in_a_cloud_a_link_that_is_dead_from_the_start_holds_no_director_back(site):
+    for step in ("stop@b", "silent_front@b", "restart@b", "stop@a", "restart@a"):
+        await site.run(SETTLED, step)
+    assert site.served[-1][1] == "a"
+
+
 @pytest.mark.parametrize(("silent", "serves"), [("a", "b"), ("b", "a")])
 @on(Setup(watch=True, cloud=True))
 async def test_in_a_cloud_the_clients_show_whose_link_works(site, silent, serves):

@@ -1,4 +1,4 @@
-"""Judges stories by their clients. `python -m sim.election.judge` plays the whole matrix."""
+"""Judges stories by their clients. `python -m sim.election.judge` plays the matrix."""
 
 import argparse
 import re
@@ -57,6 +57,14 @@ SETUPS = [
     Setup(versions=(CURRENT, KEEPALIVED)),
     Setup(versions=(KEEPALIVED, CURRENT), watch=True),
 ]
+THOROUGH = [
+    *(FILES[number] for number in (0, 1, 3, 9)),
+    Setup(waits=True),
+    Setup(versions=(CURRENT, KEEPALIVED)),
+    *(replace(FILES[number], watch=True) for number in (0, 3, 4, 6)),
+    *(replace(NETWORKS[number], watch=True) for number in (0, 3)),
+]
+"""The setups with all pairs of faults: each addition, with and without the others."""
 MIXED = [
     Setup(versions=versions, watch=watch, layout="two")
     for versions, watch in product([(CURRENT, RELEASE), (RELEASE, CURRENT)], [False, True])
@@ -176,7 +184,7 @@ def stories_of(setup, pairs, seed=1):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--pairs", type=int, default=sys.maxsize, help="for each setup")
+    parser.add_argument("--pairs", type=int, default=100, help="for the setups without all")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--jobs", type=int, help="default: one for each processor")
     parser.add_argument("--only", default="", help="a pattern for the setup and the story")
@@ -189,7 +197,8 @@ def main():
         ]
     endings = defaultdict(list)
     for setup in setups:
-        for story in stories_of(setup, options.pairs, options.seed):
+        pairs = sys.maxsize if setup in THOROUGH else options.pairs
+        for story in stories_of(setup, pairs, options.seed):
             if re.search(options.only, f"{setup} {story}"):
                 *steps, last = story.split()
                 endings[setup, tuple(steps)].append(last)

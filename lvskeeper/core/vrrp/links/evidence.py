@@ -81,11 +81,13 @@ class Evidence:
         self._test_ip(spec, ways, situation, now)
         test, proof = self.ip_test, Proof.ANSWER
         if test is not None:
-            passed = self.has_adverts or any(
+            is_suspect = self.has_adverts or any(
                 rival.reported.detail and rival.reported.detail.has_adverts for rival in rivals
             )
+            # A link that has never passed a heartbeat either may have been dead from the start.
+            is_suspect = is_suspect or any(link.echoed == -inf for link in self.tested_links)
             tested = [signs[link.name] for link in self.tested_links]
-            test.decide(tested, now, mute=situation.mute, passed=passed)
+            test.decide(tested, now, mute=situation.mute, is_suspect=is_suspect)
             proof = test.proof
         self.doubts = self.doubts or proof < Proof.ANSWER
         able = [rival for rival in rivals if rival.reported.report.able]
@@ -151,8 +153,8 @@ class Evidence:
         if link.name in self.tapped and is_cut and signs.served > max(echoed, now - IDLE_TIMEOUT):
             return False
         # A second master would serve no client on a link of the directors alone, or on one where
-        # not even the gateway answers.
-        return not link.any.failed or (link.name in spec.serving and not link.gateways)
+        # the gateway has stopped answering too.
+        return not link.any.failed or (link.name in spec.serving and not link.gateway_answers)
 
     def _wait(self, links: Sequence[Link], rivals: Sequence[Rival], now: float) -> str:
         for link in links if rivals else ():

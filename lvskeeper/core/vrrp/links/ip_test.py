@@ -76,11 +76,14 @@ class IpTest:
         if (oldest := min(self._ways.values())) > self._peer_answered:
             self._peer_answered, self._requested, self._is_refuted = oldest, inf, False
 
-    def decide(self, signs: Collection[IpSigns], now: float, *, mute: bool, passed: bool) -> None:
+    def decide(
+        self, signs: Collection[IpSigns], now: float, *, mute: bool, is_suspect: bool
+    ) -> None:
         """Update the result from the *signs* of the links that clients need.
 
         *mute* says that this director's firewall refuses its adverts; it may admit a ping and no
-        client. *passed* says that adverts have passed before, so that something has changed.
+        client. Unless it *is_suspect*, a firewall has always dropped its adverts, and it may
+        just have no client.
         """
         answered = min((link.answered for link in signs), default=-inf)
         silence = now - max(answered, self._since)
@@ -96,7 +99,7 @@ class IpTest:
         elif self._is_refuted:
             self.proof = Proof.REFUTED
         else:
-            self.proof = Proof.TRAFFIC if has_served or not passed else Proof.NONE
+            self.proof = Proof.TRAFFIC if has_served or not is_suspect else Proof.NONE
         self.has_result = reaches_peer or self.proof < Proof.ANSWER or now - answered <= LATE_ANSWER
         self.is_new = self.is_new and not self.has_result
         self.failed_at = min(self.failed_at, now) if self.proof < Proof.ANSWER else inf

@@ -67,6 +67,11 @@ class Link:
         self.opened = -inf
         """When the first answer came, if nothing had answered for a while."""
         self.has_adverts = False
+        self.gateway_answers: bool | None = None
+        """Whether the gateway has answered a probe, also before the link came up again.
+
+        ``None`` until the first link of a process has had an answer, or has gone down.
+        """
         self.is_shared = False
         """Whether there are peers, and all echo the heartbeats here."""
         self._probes = 0
@@ -109,6 +114,12 @@ class Link:
         """When all was last known to work that it has not lost."""
         return (self.gateway if self.gateways and not self.gateway.failed else self.any).answered
 
+    def inherit(self, before: "Link") -> None:
+        """Keep what is known of the neighbours from the link *before* its carrier changed."""
+        self.known, self.named = before.known, before.named
+        is_untried = not before.up and before.gateway_answers is None
+        self.gateway_answers = None if is_untried else bool(before.gateway_answers)
+
     def on_neighbours(self, found: Iterable[Address], gateways: Iterable[Address] = ()) -> None:
         """Learn neighbours. Earlier ones stay, because the kernel forgets them on a silent link."""
         hosts = _distinct(self._responder, found, self.known.hosts)[:MAX_NEIGHBOURS]
@@ -131,6 +142,7 @@ class Link:
         """Note that *neighbour* has answered; that counts only while a probe waits for it."""
         if self.gateway.unanswered and neighbour in self.gateways:
             self.gateway.on_proof(self._probed)
+            self.gateway_answers = True
         if self.any.unanswered:
             self._responder = (neighbour,)
             self._on_proof(self._probed, now)

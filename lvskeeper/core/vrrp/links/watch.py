@@ -218,7 +218,7 @@ class LinkWatch:
             if link is None or link.up is not up:
                 link = Link(name, now, up=up)
                 if known is not None:
-                    link.known, link.named = known.known, known.named
+                    link.inherit(known)
             self.links[name] = link
 
     # -- each heartbeat
@@ -344,8 +344,10 @@ class LinkWatch:
             is_silent = last is None or now - last.received > MISSED * peer.interval
             if rival.reported.report.master and rival.vouches and until > now and is_silent:
                 return until, ""
-        links = self.links_of(evidence.unit.links)
-        if own.is_young(now) and any(link.is_young(now) and link.gateways for link in links):
+        young = (link for link in self.links_of(evidence.unit.links) if link.is_young(now))
+        if own.is_young(now) and any(
+            link.gateways and link.gateway_answers is not False for link in young
+        ):
             return now + self.spec.timing.interval, unanswered(own) * own.any.failed
         until = own.opened + FIRST_ADVERT * instance.spec.interval
         return (until, "") if now < until and not own.has_adverts else None

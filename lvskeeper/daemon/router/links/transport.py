@@ -177,6 +177,19 @@ class Transport:
             for neighbour in neighbours:
                 if len(neighbour) in {4, 16} and not self._table.has(neighbour):
                     self._prober.probe(link, neighbour, source)
+                    # Many routers answer no address from another network, but the address 0.
+                    if (
+                        len(neighbour) == 4
+                        and source
+                        and not self._is_near(name, source, neighbour)
+                    ):
+                        self._prober.probe(link, neighbour, NO_ADDRESS)
+
+    def _is_near(self, name: str, source: Address, neighbour: Address) -> bool:
+        """Return whether *neighbour* is in the network of the address *source* of a link."""
+        differing = (int.from_bytes(source) ^ int.from_bytes(neighbour)).bit_length()
+        own = (prefix for address, prefix in self._table.present(name) if address == source)
+        return any(differing <= 8 * len(source) - prefix for prefix in own)
 
     def answers(self) -> Iterator[tuple[str, Address]]:
         """Yield the neighbours that have answered, each after its link."""
