@@ -154,6 +154,26 @@ async def test_in_a_cloud_a_link_that_is_dead_from_the_start_holds_no_director_b
     assert site.served[-1][1] == "a"
 
 
+@on(Setup((100, 100), lines="nopreempt", watch=True, joined_on=FRONT))
+async def test_a_carrier_that_flaps_at_a_boot_does_not_end_the_wait_for_the_port(site):
+    await site.run(2, "power_off@b", "silent_front@b", "restart@b")
+    await site.run(1, "no_carrier@b")
+    site.machines[1].ports[FRONT].carrier = True
+    site.machines[1].update()
+    await site.run(SETTLED)
+    await site.run(SETTLED, "repair@b")
+    assert (masters(site), successors(site)) == ("a", "")
+
+
+@on(PAIR)
+async def test_the_copy_of_a_resignation_is_not_overtaken_by_the_last_heartbeat(site):
+    await site.run(SETTLED, "no_adverts")
+    began = site.loop.time()
+    await site.run(SETTLED, "stop@a")
+    ((at, _),) = site.takeovers()
+    assert at - began < 1
+
+
 @pytest.mark.parametrize(("silent", "serves"), [("a", "b"), ("b", "a")])
 @on(Setup(watch=True, cloud=True))
 async def test_in_a_cloud_the_clients_show_whose_link_works(site, silent, serves):

@@ -141,6 +141,7 @@ class Incident:
         self.driver.runtimes = {config.spec.key: InstanceRuntime(config) for config in configs}
         specs = [runtime.config.spec for runtime in self.driver.runtimes.values()]
         self.driver._core = Router(specs, [g.spec for g in router.groups] if router else ())
+        self.driver.election.follow(self.driver.core, {})
         self.apply(self.driver.core.on_all(ev.SourceChanged(self.source), self.now))
         self.apply(self.driver.core.start(self.now))
 
@@ -160,7 +161,8 @@ class Incident:
                     self.report(event)
             match effect:
                 case fx.StateChanged(key):
-                    self.driver.runtimes[key].transition(effect, self.now)
+                    self.driver.runtimes[key].transition(effect)
+                    self.driver.election.on_effect(effect, self.now)
                 case fx.Announce(key, occasion):
                     runtime = self.driver.runtimes[key]
                     announce = runtime.config.spec.announce

@@ -9,6 +9,7 @@ from sim.election.network import ADVERT, DATAGRAM, FRAME, FRONT, HOST, LINKS, OU
 
 DAEMON = ContextVar("daemon")
 """The daemon whose code runs."""
+READ_DELAY = 1e-5
 TOKEN = b"0123456789abcdef"
 
 
@@ -25,7 +26,8 @@ class Socket:
 
     def put(self, item):
         self._waiting.append(item)
-        self.network.loop.wake(self)
+        if len(self._waiting) == 1:  # what arrives in one turn of the loop is read together
+            self.network.loop.call_later(READ_DELAY, self.network.loop.wake, self)
 
     def drain(self):
         found, self._waiting = list(self._waiting), deque()

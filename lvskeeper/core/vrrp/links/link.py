@@ -68,10 +68,7 @@ class Link:
         """When the first answer came, if nothing had answered for a while."""
         self.has_adverts = False
         self.gateway_answers: bool | None = None
-        """Whether the gateway has answered a probe, also before the link came up again.
-
-        ``None`` until the first link of a process has had an answer, or has gone down.
-        """
+        """Whether the gateway has ever answered a probe; ``None`` until it has had the time."""
         self.is_shared = False
         """Whether there are peers, and all echo the heartbeats here."""
         self._probes = 0
@@ -117,8 +114,7 @@ class Link:
     def inherit(self, before: "Link") -> None:
         """Keep what is known of the neighbours from the link *before* its carrier changed."""
         self.known, self.named = before.known, before.named
-        is_untried = not before.up and before.gateway_answers is None
-        self.gateway_answers = None if is_untried else bool(before.gateway_answers)
+        self.gateway_answers = before.gateway_answers
 
     def on_neighbours(self, found: Iterable[Address], gateways: Iterable[Address] = ()) -> None:
         """Learn neighbours. Earlier ones stay, because the kernel forgets them on a silent link."""
@@ -140,9 +136,10 @@ class Link:
 
     def on_answer(self, neighbour: Address, now: float) -> None:
         """Note that *neighbour* has answered; that counts only while a probe waits for it."""
-        if self.gateway.unanswered and neighbour in self.gateways:
-            self.gateway.on_proof(self._probed)
+        if neighbour in self.gateways:
             self.gateway_answers = True
+            if self.gateway.unanswered:
+                self.gateway.on_proof(self._probed)
         if self.any.unanswered:
             self._responder = (neighbour,)
             self._on_proof(self._probed, now)
@@ -163,11 +160,14 @@ class Link:
         self.is_shared = self.up and echoed is not None and now - echoed <= timeout
         if self.is_shared and echoed is not None:
             self.gateway.on_proof(echoed)
-        if self.is_shared or not self.up:
+            return self._try_gateway(now)
+        if not self.up:
             return ()
         tests = (self.any, self.gateway) if self.gateways else (self.any,)
         for test in tests:
             test.failed = test.unanswered >= probes and now - self.since > timeout
+        if self.gateway.failed and now - self.since > YOUNG_TIMEOUT:
+            self.gateway_answers = bool(self.gateway_answers)
         pause = LONE_PROBE_INTERVAL if echoed is None and not self.is_young(now) else MAX_INTERVAL
         quick = self._probes < QUICK_PROBES or any(
             0 < test.unanswered < QUICK_PROBES for test in tests
@@ -181,6 +181,13 @@ class Link:
         if self.any.unanswered == 1 and self._responder:
             return _distinct(self.gateways, self._responder)
         return self.neighbours
+
+    def _try_gateway(self, now: float) -> tuple[Address, ...]:
+        """Find out while the link works whether its gateway answers probes at all."""
+        if self.gateway_answers or now - self._probed < LONE_PROBE_INTERVAL:
+            return ()
+        self._probed = now
+        return self.gateways
 
     def is_young(self, now: float) -> bool:
         """Return whether it has just come up, and its switch port may not forward yet."""

@@ -64,6 +64,9 @@ def _on_resignation(r: InstanceState, advert: Advert, source: Address, now: floa
     If the master only offers its role because it is impaired too, it sends an advert meanwhile.
     """
     master = r.master
+    if r.standing is not None and source == r.suspicion.address:
+        # A copy shows that it leaves because its link has failed, so BFD was right.
+        r.suspicion = r.suspicion._replace(address=NO_ADDRESS)
     obeyed = master is None or master.address == source or master.over(now)
     if not r.impaired or r.complains(source):
         r.out.append(fx.PeerResigned(r.key, source, obeyed))

@@ -43,6 +43,7 @@ class Heartbeats:
         """When a peer last sent a heartbeat that was not signed with the token."""
         self._token = b""
         self._timer: asyncio.TimerHandle | None = None
+        self._deferred: list[tuple[wire.Heartbeat, str, bool]] = []
         self._sent: list[tuple[InstanceKey, int, Address]] = []
 
     def configure(self, spec: RouterSpec) -> None:
@@ -122,6 +123,9 @@ class Heartbeats:
             return
         self._timer = self._loop.call_later(watch.spec.timing.interval, self._beat)
         self._transport.read()
+        if self._deferred:  # after a stall, the test must see all that has arrived
+            self._driver.read_adverts()
+            self._take_deferred()
         with self._driver.turn() as now:
             for device, neighbour in self._transport.answers():
                 watch.on_answer(device, neighbour, now)
@@ -143,11 +147,19 @@ class Heartbeats:
             # Frames may come from any other pair on the link.
             if datagram and data.startswith(wire.MAGIC):
                 self.unsigned_at = self._loop.time()
-        elif heartbeat.adverts:
-            # Their originals may wait in a socket that this turn of the loop has not read yet.
-            self._loop.call_soon(self._on_heartbeat, heartbeat, link, datagram)
+        elif heartbeat.adverts or self._deferred:
+            # The originals may wait in a socket that this turn of the loop has not read yet. Later
+            # heartbeats wait too, because they would make this one count as a repetition.
+            if not self._deferred:
+                self._loop.call_soon(self._take_deferred)
+            self._deferred.append((heartbeat, link, datagram))
         else:
             self._on_heartbeat(heartbeat, link, datagram)
+
+    def _take_deferred(self) -> None:
+        deferred, self._deferred = self._deferred, []
+        for arrival in deferred:
+            self._on_heartbeat(*arrival)
 
     def _on_heartbeat(self, heartbeat: wire.Heartbeat, link: str, datagram: bool) -> None:
         if (watch := self.watch) is not None:
