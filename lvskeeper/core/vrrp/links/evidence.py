@@ -75,8 +75,7 @@ class Evidence:
     def decide(self, spec: WatchSpec, situation: Situation, now: float) -> None:
         """Follow the *situation*."""
         links, signs, rivals = situation.links, situation.signs, situation.rivals
-        interfaces = {key.interface for key in self.unit.members}
-        ways = [link for link in links if link.name in interfaces]
+        ways = self._ways(spec, links)
         self.has_adverts = any(link.has_adverts for link in ways)
         self._test_ip(spec, ways, situation, now)
         test, proof = self.ip_test, Proof.ANSWER
@@ -99,7 +98,7 @@ class Evidence:
         self.tapped = [link.name for link in self.tested_links if test and test.needs_traffic]
         is_best = all(self.comparison.is_ahead_of(rival.peer.node, proof) for rival in able)
         if rivals:  # to lose the peers is no evidence
-            self.vouches = proof > Proof.NONE or is_best
+            self.vouches = bool(ways) and (proof > Proof.NONE or is_best)
         for link, rival in product(ways, able):
             if not self._is_split(link, rival):
                 continue
@@ -110,6 +109,17 @@ class Evidence:
         lost = [link.name for link in links if not link.is_whole]
         lost = lost or [link.name for link in links if link.any.failed]  # for older versions
         self.findings = Findings(reach, proof, ", ".join(lost), self._wait(links, rivals, now))
+
+    def _ways(self, spec: WatchSpec, links: Sequence[Link]) -> list[Link]:
+        """Return the links that show whether adverts can pass.
+
+        An instance may have no interface, or one without neighbours, such as a tunnel. The links
+        of the addresses then stand for it.
+        """
+        interfaces = {key.interface for key in self.unit.members}
+        if not interfaces.issubset(link.name for link in links):
+            interfaces.update(spec.serving)
+        return [link for link in links if link.name in interfaces]
 
     def _test_ip(
         self, spec: WatchSpec, ways: Sequence[Link], situation: Situation, now: float

@@ -22,7 +22,7 @@ MAX_PAYLOAD = 1280 - 40 - 8
 
 class Director:
     def __init__(self, node, session, specs=(SPEC,)):
-        units = tuple(Unit((spec.key,), (spec.key.interface, "eth1")) for spec in specs)
+        units = tuple(Unit((spec.key,), (spec.key.interface or "eth1", "eth1")) for spec in specs)
         others = dict.fromkeys({1, 2, 3} - {node}, "")
         self.watch = LinkWatch(WatchSpec(node, others, units, Timing.of(specs)), specs, session)
         self.watch.follow({name: True for unit in units for name in unit.links}, 0.0)
@@ -73,6 +73,14 @@ def test_a_peer_that_is_reverted_to_a_snapshot_counts_again_at_once():
     reverted = Director(1, 11)  # its serials are old again
     exchange(reverted, second, 101.0)
     assert second.receive(reverted.copy(102.0), 102.0)
+
+
+@pytest.mark.parametrize("interface", ["eth0", ""])
+def test_only_a_master_with_a_link_that_can_be_tested_vouches(interface):
+    specs = [replace(SPEC, key=KEY._replace(interface=interface))]
+    first, second = Director(1, 11, specs), Director(2, 21, specs)
+    exchange(first, second, 1.0)
+    assert first.watch.evidence[specs[0].key].vouches is bool(interface)
 
 
 @pytest.mark.parametrize("links", [1, 255])
