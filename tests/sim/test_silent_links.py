@@ -183,6 +183,14 @@ async def test_in_a_cloud_the_clients_show_whose_link_works(site, silent, serves
     assert {name for _, name in site.served[since:]} == {serves}
 
 
+@pytest.mark.parametrize("phase", [0.0, 0.06, 0.12, 0.18])
+@on(Setup(watch=True, cloud=True))
+async def test_in_a_cloud_the_repair_of_the_backups_link_moves_nothing(site, phase):
+    await site.run(SETTLED + phase, "silent_front@b")
+    await site.run(SETTLED, "repair@b")
+    assert successors(site) == ""
+
+
 @pytest.mark.parametrize("phase", [0.0, 0.3, 0.6, 0.9])
 @pytest.mark.parametrize("how", ["power_off", "isolated", "stop"])
 def test_a_lost_master_is_replaced_as_early_as_without_heartbeats(phase, how):

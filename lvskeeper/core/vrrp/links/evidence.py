@@ -62,6 +62,8 @@ class Evidence:
         """The links on which a master must watch the traffic of its addresses."""
         self.tested_links: Sequence[Link] = ()
         """The links of the test over IP, while there is one."""
+        self._cut_at = -inf
+        """When a split link last passed nothing of a peer."""
 
     def is_idle(self, now: float) -> bool:
         """Return whether it has nothing to say, as long as all links are whole and shared."""
@@ -114,11 +116,13 @@ class Evidence:
         """Return the links that show whether adverts can pass.
 
         An instance may have no interface, or one without neighbours, such as a tunnel. The links
-        of the addresses then stand for it.
+        of the addresses then stand for it, if all of them can be tested.
         """
         interfaces = {key.interface for key in self.unit.members}
-        if not interfaces.issubset(link.name for link in links):
-            interfaces.update(spec.serving)
+        testable = {link.name for link in links}
+        if not interfaces <= testable:
+            serving = set(spec.serving).intersection(self.unit.links)
+            interfaces = interfaces | serving if serving <= testable else set()
         return [link for link in links if link.name in interfaces]
 
     def _test_ip(
@@ -159,7 +163,9 @@ class Evidence:
         # A cloud's router answers each director, so only clients show whose link works. If the
         # peer's heartbeats still arrive, the replies to those clients may be what is lost.
         last = peer.arrivals.get(link.name)
-        is_cut = last is None or now - last.received > peer.timeout
+        if last is None or now - last.received > peer.timeout:
+            self._cut_at = now
+        is_cut = now - self._cut_at <= peer.timeout  # after a repair, the echo follows soon
         if link.name in self.tapped and is_cut and signs.served > max(echoed, now - IDLE_TIMEOUT):
             return False
         # A second master would serve no client on a link of the directors alone, or on one where

@@ -83,6 +83,16 @@ def test_only_a_master_with_a_link_that_can_be_tested_vouches(interface):
     assert first.watch.evidence[specs[0].key].vouches is bool(interface)
 
 
+def test_an_ethernet_link_is_no_evidence_for_addresses_on_a_tunnel():
+    specs = [replace(SPEC, key=KEY._replace(interface="tun0"))]
+    first, second = Director(1, 11, specs), Director(2, 21, specs)
+    first.watch.follow({"eth1": True}, 0.0)
+    for start, serving in ((1.0, ("eth1",)), (2.0, ("eth1", "tun0"))):
+        first.watch.configure(replace(first.watch.spec, serving=serving), specs)
+        exchange(first, second, start)
+        assert first.watch.evidence[specs[0].key].vouches is ("tun0" not in serving)
+
+
 @pytest.mark.parametrize("links", [1, 255])
 def test_heartbeats_fit_into_the_smallest_mtu(links):
     specs = [
