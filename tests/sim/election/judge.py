@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from sim.election.code import CURRENT, RELEASE
 from sim.election.faults import FAULTS, OF_LINKS, ORDERS
-from sim.election.limits import limit_of
+from sim.election.limits import WORSE, WORSE_THAN_TWO, limit_of
 from sim.election.network import ADVERT, BACK, DATAGRAM, FRONT, IN, OUT, OWN
 from sim.election.setups import KEEPALIVED, NAMES, SERVICE, Setup
 from sim.election.story import SAMPLE, play, play_endings
@@ -79,7 +79,8 @@ class Seen(NamedTuple):
     recovery: float
     violations: list
     """Each with the limit in the manual that explains it, or None."""
-    limit_if_worse: str | None
+    limits_if_worse: list
+    """If plain VRRP had one master before, and if it had two."""
     needs_plain: bool
 
 
@@ -89,10 +90,12 @@ def examine(setup, story, own):
     can_test = not setup.cloud and all(machine.setup.watch for machine in own.site.machines)
     if can_test and OF_LINKS.issuperset(names) and own.recovery == inf and _able(own):
         found.append("a silent link has no end")
-    limits = [limit_of(setup, story, own, violation) for violation in (*found, "worse")]
-    needs_plain = bool(own.outage) and names[-1] not in ORDERS
+    limits = [
+        limit_of(setup, story, own, violation) for violation in (*found, WORSE, WORSE_THAN_TWO)
+    ]
+    needs_plain = (own.outage > MARGIN or own.recovery == inf) and names[-1] not in ORDERS
     explained = [*zip(found, limits, strict=False)]
-    return Seen(own.before, own.outage, own.recovery, explained, limits[-1], needs_plain)
+    return Seen(own.before, own.outage, own.recovery, explained, limits[-2:], needs_plain)
 
 
 def verdict(setup, story):
@@ -128,7 +131,8 @@ def _worse(setup, own, plain):
     # From another state, the step may hit another role. It then costs one take-over.
     other = master_down_time(3, LOWEST, setup.interval) * (plain.before != own.before)
     if own.recovery == inf or own.outage > max(plain.outage, other) + MARGIN + SAMPLE:
-        yield f"worse than VRRP: {own.outage:.1f} s, not {plain.outage:.1f} s", own.limit_if_worse
+        limit = own.limits_if_worse[len(plain.before) > 1]
+        yield f"worse than VRRP: {own.outage:.1f} s, not {plain.outage:.1f} s", limit
 
 
 def _kept_back(setup, own):

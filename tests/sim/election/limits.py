@@ -4,7 +4,7 @@ from math import inf
 
 from sim.election.code import RELEASE
 from sim.election.faults import BRIEF, ORDERS, SPANNING_TREE
-from sim.election.network import ADVERT, IN, SERVICE
+from sim.election.network import ADVERT, FRAME, IN, OUT, SERVICE
 from sim.election.setups import KEEPALIVED
 
 from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT, LOWEST, OWNER, master_down_time
@@ -12,7 +12,7 @@ from lvskeeper.core.vrrp.order import Proof
 
 NO_EVIDENCE = "nothing shows that the master can serve"
 BRIEF_FAULT = "a link fails for a few seconds"
-UNNOTICED = "the master's firewall drops only what comes in"
+UNNOTICED = "a director cannot serve, but its adverts arrive"
 BLIND = "only traffic shows that the master can serve"
 IMPAIRED = "an impaired director gets no adverts"
 LISTENS = "a director that waits would start as master"
@@ -20,6 +20,7 @@ NO_CONDITION = "the master publishes no condition"
 FORCED = "you force a handover"
 UNTRACKED = "the peer has a failure that nothing tracks"
 DEAF = "a director that waits receives no adverts"
+TWO_ALREADY = "plain VRRP would have two masters already"
 OLDER = "the peer runs an older version"
 LIMITS = (
     NO_EVIDENCE,
@@ -32,8 +33,10 @@ LIMITS = (
     FORCED,
     UNTRACKED,
     DEAF,
+    TWO_ALREADY,
     OLDER,
 )
+WORSE, WORSE_THAN_TWO = "worse", "worse than two masters"
 REPAIRED_AFTER = {"flap": BRIEF, "reboot": SPANNING_TREE}
 
 
@@ -42,11 +45,11 @@ def limit_of(setup, story, own, violation):
     holders, last = own.site.holders, story.split()[-1].partition("@")[0]
     names = {step.partition("@")[0] for step in story.split()}
     take_over = master_down_time(3, LOWEST, setup.interval) + 1
-    is_worse = violation.startswith("worse")
+    is_worse = violation in {WORSE, WORSE_THAN_TWO}
     limits = {
         NO_EVIDENCE: not is_worse and len(holders) > 1 and not all(map(_vouches, holders)),
         BRIEF_FAULT: is_worse and own.recovery <= REPAIRED_AFTER.get(last, -inf) + take_over,
-        UNNOTICED: is_worse and any(map(_drops_only_input, holders)),
+        UNNOTICED: is_worse and any(map(_fails_unnoticed, holders)),
         BLIND: is_worse and Proof.TRAFFIC in map(_proof, holders),
         IMPAIRED: setup.weight == "impaired"
         and len(holders) > 1
@@ -67,6 +70,8 @@ def limit_of(setup, story, own, violation):
         DEAF: is_worse
         and (setup.waits or bool(names & {*ORDERS, "no_ports"}))
         and any(_is_deaf(machine) for machine in holders),
+        TWO_ALREADY: violation == WORSE_THAN_TWO
+        and (len(holders) > 1 or own.recovery <= 2 * take_over),
         OLDER: setup.watch and RELEASE in setup.versions,
     }
     return next((name for name in LIMITS if limits[name]), None)
@@ -89,6 +94,11 @@ def _is_deaf(machine):
     return not machine.ports[machine.setup.advert_links[0]].passes(IN, ADVERT)
 
 
-def _drops_only_input(machine):
-    port = machine.ports[machine.setup.advert_links[0]]
-    return SERVICE in port.filters[IN] and port.passes("out", ADVERT)
+def _fails_unnoticed(machine):
+    ports = machine.ports
+    drops = any(
+        ports[link].passes(way, FRAME) and not ports[link].passes(way, SERVICE)
+        for link in machine.setup.needs
+        for way in (IN, OUT)
+    )
+    return drops and all(ports[link].passes(OUT, ADVERT) for link in machine.setup.advert_links)

@@ -62,8 +62,8 @@ class Evidence:
         """The links on which a master must watch the traffic of its addresses."""
         self.tested_links: Sequence[Link] = ()
         """The links of the test over IP, while there is one."""
-        self._cut_at = -inf
-        """When a split link last passed nothing of a peer."""
+        self._cut_at: dict[tuple[str, int], float] = {}
+        """By link and node, when a split link last passed nothing of that peer."""
 
     def is_idle(self, now: float) -> bool:
         """Return whether it has nothing to say, as long as all links are whole and shared."""
@@ -98,9 +98,9 @@ class Evidence:
             self.comparison.end_wait(now)
         self.is_master = situation.master
         self.tapped = [link.name for link in self.tested_links if test and test.needs_traffic]
-        is_best = all(self.comparison.is_ahead_of(rival.peer.node, proof) for rival in able)
+        ahead = [self.comparison.is_ahead_of(rival.peer.node, proof) for rival in able]
         if rivals:  # to lose the peers is no evidence
-            self.vouches = bool(ways) and (proof > Proof.NONE or is_best)
+            self.vouches = (bool(ways) and proof > Proof.NONE) or (any(ahead) and all(ahead))
         for link, rival in product(ways, able):
             if not self._is_split(link, rival):
                 continue
@@ -164,8 +164,9 @@ class Evidence:
         # peer's heartbeats still arrive, the replies to those clients may be what is lost.
         last = peer.arrivals.get(link.name)
         if last is None or now - last.received > peer.timeout:
-            self._cut_at = now
-        is_cut = now - self._cut_at <= peer.timeout  # after a repair, the echo follows soon
+            self._cut_at[link.name, peer.node] = now
+        # After a repair, the echo follows soon.
+        is_cut = now - self._cut_at.get((link.name, peer.node), -inf) <= peer.timeout
         if link.name in self.tapped and is_cut and signs.served > max(echoed, now - IDLE_TIMEOUT):
             return False
         # A second master would serve no client on a link of the directors alone, or on one where

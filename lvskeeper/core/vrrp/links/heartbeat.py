@@ -103,6 +103,8 @@ class Heartbeat(Struct, frozen=True, array_like=True):
     """The sessions whose heartbeats arrive on this link as UDP."""
     elsewhere: dict[str, Neighbours] = {}
     """The neighbours on links that pass no heartbeats, by the names of the links."""
+    latest: dict[int, float] = {}
+    """As *echoes*, but from any link."""
 
 
 _DECODER: Final = msgspec.msgpack.Decoder(Heartbeat)

@@ -60,6 +60,8 @@ class Link:
         """The neighbours that this director knows, the most useful first."""
         self.named = Neighbours()
         """The neighbours that a peer has named."""
+        self.networks: tuple[tuple[Address, int], ...] = ()
+        """This director's addresses here, with their prefix lengths."""
         self.any: Final = Test(now, failed=not up)
         self.gateway: Final = Test(now)
         self.echoed = -inf
@@ -113,7 +115,7 @@ class Link:
 
     def inherit(self, before: "Link") -> None:
         """Keep what is known of the neighbours from the link *before* its carrier changed."""
-        self.known, self.named = before.known, before.named
+        self.known, self.named, self.networks = before.known, before.named, before.networks
         self.gateway_answers = before.gateway_answers
 
     def on_neighbours(self, found: Iterable[Address], gateways: Iterable[Address] = ()) -> None:
@@ -123,10 +125,14 @@ class Link:
         self.known = Neighbours(hosts, tuple(gateways) or self.known.gateways)
 
     def on_named(self, named: Neighbours) -> None:
-        """Learn the neighbours that a peer knows."""
-        self.named = Neighbours(
-            named.hosts[:MAX_NEIGHBOURS] or self.named.hosts, named.gateways[:MAX_GATEWAYS]
-        )
+        """Learn the neighbours that a peer knows, unless its link of this name is another one."""
+        hosts, gateways = (tuple(filter(self._may_have, found)) for found in named)
+        self.named = Neighbours(hosts[:MAX_NEIGHBOURS] or self.named.hosts, gateways[:MAX_GATEWAYS])
+
+    def _may_have(self, neighbour: bytes) -> bool:
+        if self.echoed > -inf or not self.networks:
+            return True
+        return any(is_in_network(neighbour, *network) for network in self.networks)
 
     def on_echo(self, sent: float, now: float) -> None:
         """Note that a peer has echoed the heartbeat of the time *sent*."""
@@ -193,6 +199,12 @@ class Link:
         """Return whether it has just come up, and its switch port may not forward yet."""
         is_unproven = self.any.answered == -inf and not self.has_adverts
         return self.up and is_unproven and now - self.since < YOUNG_TIMEOUT
+
+
+def is_in_network(address: bytes, member: bytes, prefix: int) -> bool:
+    """Return whether *address* shares its first *prefix* bits with *member*."""
+    differing = (int.from_bytes(address) ^ int.from_bytes(member)).bit_length()
+    return len(address) == len(member) and differing <= 8 * len(member) - prefix
 
 
 def _distinct(*groups: Iterable[bytes]) -> tuple[Address, ...]:

@@ -60,6 +60,8 @@ class Peer:
         self.arrivals: Final[dict[str, Arrival]] = {}
         self.echoes: Final[dict[str, float]] = {}
         """By link, when the last heartbeat was sent that it has echoed there."""
+        self.latest = -inf
+        """When the last heartbeat was sent that it has received on any link."""
         self.datagrams: Final[dict[str, float]] = {}
         """By link, when its last heartbeat arrived there as UDP."""
         self.numbers: Final[dict[int, int]] = {}
@@ -87,7 +89,7 @@ class Peer:
 
     def is_fresh(self, now: float) -> bool:
         """Return whether it has echoed a recent heartbeat, which no replay of old ones can do."""
-        return any(now - sent <= FRESH_TIMEOUT for sent in self.echoes.values())
+        return any(now - sent <= FRESH_TIMEOUT for sent in (self.latest, *self.echoes.values()))
 
     def report(self, spec_number: int, place: int, now: float) -> Reported | None:
         """Return its report on the instance with that number, or else on that at *place*."""

@@ -117,7 +117,8 @@ class Sender:
         """Yield one heartbeat for the carriers; with *everywhere*, an empty one for the others."""
         spec, peers = self._spec, [*self._peers.alive(now)]
         empty = Heartbeat(spec.node, self._session, next(self._serials), now, spec.timing.interval)
-        full = replace(empty, **content)
+        latest = {peer.session: max(last.sent for last in peer.arrivals.values()) for peer in peers}
+        full = replace(empty, latest=latest, **content)
         up = [link for link in links.values() if link.up]
         carriers = {OTHER_WAYS: None, **{link.name: link for link in self._carriers(up, now)}}
         ways = {**carriers, **{link.name: link for link in up}} if everywhere else carriers

@@ -143,6 +143,7 @@ class LinkWatch:
             self._on_datagram(name, heartbeat, now)
         if peer is None:
             return []
+        peer.latest = heartbeat.latest.get(self._session, peer.latest)
         if link is not None:
             if echo is not None:
                 link.on_echo(echo, now)

@@ -87,6 +87,7 @@ class Heartbeats:
                 for name, found, gateways in self._transport.survey():
                     if (link := self.watch.links.get(name)) is not None:
                         link.on_neighbours(found, gateways)
+                        link.networks = self._transport.networks(name)
 
     def leave(self) -> None:
         """Let the peers know that the instances have stopped, and close."""

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import chain, cycle, filterfalse, islice
 from typing import Final, final
 
-from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS
+from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS, is_in_network
 from lvskeeper.core.vrrp.links.sender import OTHER_WAYS
 from lvskeeper.daemon.router.tracking.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
@@ -178,18 +178,17 @@ class Transport:
                 if len(neighbour) in {4, 16} and not self._table.has(neighbour):
                     self._prober.probe(link, neighbour, source)
                     # Many routers answer no address from another network, but the address 0.
-                    if (
-                        len(neighbour) == 4
-                        and source
-                        and not self._is_near(name, source, neighbour)
-                    ):
+                    is_near = any(is_in_network(neighbour, *own) for own in self.networks(name))
+                    if len(neighbour) == 4 and source and not is_near:
                         self._prober.probe(link, neighbour, NO_ADDRESS)
 
-    def _is_near(self, name: str, source: Address, neighbour: Address) -> bool:
-        """Return whether *neighbour* is in the network of the address *source* of a link."""
-        differing = (int.from_bytes(source) ^ int.from_bytes(neighbour)).bit_length()
-        own = (prefix for address, prefix in self._table.present(name) if address == source)
-        return any(differing <= 8 * len(source) - prefix for prefix in own)
+    def networks(self, name: str) -> tuple[tuple[Address, int], ...]:
+        """Return this machine's own addresses on the link *name*, with their prefix lengths."""
+        return tuple(
+            (address, prefix)
+            for address, prefix in self._table.present(name)
+            if not (address in self._virtual or _is_link_local(address))
+        )
 
     def answers(self) -> Iterator[tuple[str, Address]]:
         """Yield the neighbours that have answered, each after its link."""

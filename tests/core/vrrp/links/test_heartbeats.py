@@ -93,6 +93,17 @@ def test_an_ethernet_link_is_no_evidence_for_addresses_on_a_tunnel():
         assert first.watch.evidence[specs[0].key].vouches is ("tun0" not in serving)
 
 
+def test_the_router_of_a_peers_own_uplink_is_no_neighbour():
+    first, second = Director(1, 11), Director(2, 21)
+    near, far = parse_address("198.51.101.254"), parse_address("198.51.100.254")
+    first.watch.links["eth1"].on_neighbours([far, near], [far])
+    second.watch.links["eth1"].networks = ((parse_address("198.51.101.2"), 24),)
+    for now in (1.0, 1.25):
+        first.receive([it for it in second.beat(now) if it.link == "eth0"], now)
+        second.receive([it for it in first.beat(now) if it.link == "eth0"], now)
+    assert second.watch.links["eth1"].neighbours == (near,)
+
+
 @pytest.mark.parametrize("links", [1, 255])
 def test_heartbeats_fit_into_the_smallest_mtu(links):
     specs = [
