@@ -21,6 +21,7 @@ FORCED = "you force a handover"
 UNTRACKED = "the peer has a failure that nothing tracks"
 DEAF = "a director that waits receives no adverts"
 TWO_ALREADY = "plain VRRP would have two masters already"
+UNTESTED = "a director that cannot send IP packets becomes master"
 OLDER = "the peer runs an older version"
 LIMITS = (
     NO_EVIDENCE,
@@ -34,9 +35,12 @@ LIMITS = (
     UNTRACKED,
     DEAF,
     TWO_ALREADY,
+    UNTESTED,
     OLDER,
 )
 WORSE, WORSE_THAN_TWO = "worse", "worse than two masters"
+IP_TEST = 3.0
+"""Seconds until the test over IP has moved the addresses."""
 REPAIRED_AFTER = {"flap": BRIEF, "reboot": SPANNING_TREE}
 
 
@@ -72,6 +76,11 @@ def limit_of(setup, story, own, violation):
         and any(_is_deaf(machine) for machine in holders),
         TWO_ALREADY: violation == WORSE_THAN_TWO
         and (len(holders) > 1 or own.recovery <= 2 * take_over),
+        UNTESTED: is_worse
+        and setup.watch
+        and own.recovery < inf
+        and own.outage <= IP_TEST
+        and any(_sends_no_ip(machine) for machine in own.site.machines if machine not in holders),
         OLDER: setup.watch and RELEASE in setup.versions,
     }
     return next((name for name in LIMITS if limits[name]), None)
@@ -92,6 +101,11 @@ def _proof(machine):
 
 def _is_deaf(machine):
     return not machine.ports[machine.setup.advert_links[0]].passes(IN, ADVERT)
+
+
+def _sends_no_ip(machine):
+    port = machine.ports[machine.setup.advert_links[0]]
+    return not port.passes(OUT, ADVERT) and not port.passes(OUT, SERVICE)
 
 
 def _fails_unnoticed(machine):

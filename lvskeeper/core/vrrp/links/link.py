@@ -61,7 +61,9 @@ class Link:
         self.named = Neighbours()
         """The neighbours that a peer has named."""
         self.networks: tuple[tuple[Address, int], ...] = ()
-        """This director's addresses here, with their prefix lengths."""
+        """This director's addresses here and the virtual ones, with their prefix lengths."""
+        self.was_shared = False
+        """Whether a peer has ever echoed a heartbeat here, so that its link is the same."""
         self.any: Final = Test(now, failed=not up)
         self.gateway: Final = Test(now)
         self.echoed = -inf
@@ -80,12 +82,12 @@ class Link:
     @property
     def gateways(self) -> tuple[Address, ...]:
         """The gateways that any director knows."""
-        return _distinct(self.known.gateways, self.named.gateways)
+        return _distinct(self.known.gateways, self._within_reach(self.named.gateways))
 
     @property
     def neighbours(self) -> tuple[Address, ...]:
         """All machines that can be probed."""
-        return _distinct(self.gateways, self.known.hosts, self.named.hosts)
+        return _distinct(self.gateways, self.known.hosts, self._within_reach(self.named.hosts))
 
     @property
     def failed(self) -> bool:
@@ -116,7 +118,7 @@ class Link:
     def inherit(self, before: "Link") -> None:
         """Keep what is known of the neighbours from the link *before* its carrier changed."""
         self.known, self.named, self.networks = before.known, before.named, before.networks
-        self.gateway_answers = before.gateway_answers
+        self.gateway_answers, self.was_shared = before.gateway_answers, before.was_shared
 
     def on_neighbours(self, found: Iterable[Address], gateways: Iterable[Address] = ()) -> None:
         """Learn neighbours. Earlier ones stay, because the kernel forgets them on a silent link."""
@@ -125,19 +127,24 @@ class Link:
         self.known = Neighbours(hosts, tuple(gateways) or self.known.gateways)
 
     def on_named(self, named: Neighbours) -> None:
-        """Learn the neighbours that a peer knows, unless its link of this name is another one."""
-        hosts, gateways = (tuple(filter(self._may_have, found)) for found in named)
-        self.named = Neighbours(hosts[:MAX_NEIGHBOURS] or self.named.hosts, gateways[:MAX_GATEWAYS])
+        """Learn the neighbours that a peer knows."""
+        hosts = named.hosts[:MAX_NEIGHBOURS] or self.named.hosts
+        self.named = Neighbours(hosts, named.gateways[:MAX_GATEWAYS])
 
-    def _may_have(self, neighbour: bytes) -> bool:
-        if self.echoed > -inf or not self.networks:
-            return True
-        return any(is_in_network(neighbour, *network) for network in self.networks)
+    def _within_reach(self, named: Iterable[bytes]) -> Iterable[bytes]:
+        """Return the *named* neighbours, unless the peer's link of this name is another one."""
+        if self.was_shared or not self.networks:
+            return named
+        return (
+            neighbour
+            for neighbour in named
+            if any(is_in_network(neighbour, *network) for network in self.networks)
+        )
 
     def on_echo(self, sent: float, now: float) -> None:
         """Note that a peer has echoed the heartbeat of the time *sent*."""
         if max(self.echoed, self.since) < sent <= now:
-            self.echoed, self._probes = sent, 0
+            self.echoed, self.was_shared, self._probes = sent, True, 0
             self._on_proof(sent, now)
 
     def on_answer(self, neighbour: Address, now: float) -> None:

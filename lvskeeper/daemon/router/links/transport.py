@@ -49,6 +49,8 @@ class Transport:
         self._watched: dict[str, None] = {}
         self._turns: Iterator[str] = iter(())
         self._virtual: frozenset[Address] = frozenset()
+        self._virtual_networks: dict[str, dict[tuple[Address, int], None]] = {}
+        """By link. A single address names no network."""
         self._peers: dict[Address, str] = {}
         """The addresses of the peers, each with the link that leads to it."""
         self._other_devices: set[str] = set()
@@ -65,6 +67,12 @@ class Transport:
         self._virtual = frozenset(
             held.address for item in spec.instances for held in item.addresses
         )
+        self._virtual_networks = {}
+        for item in spec.instances:
+            for held in item.addresses:
+                if held.prefix < 8 * len(held.address) and not _is_link_local(held.address):
+                    name = item.other_links.get(held.device, item.spec.key.interface)
+                    self._virtual_networks.setdefault(name, {})[held.address, held.prefix] = None
         self._peers = {address: self._peers.get(address, OTHER_WAYS) for address in config.peers}
 
     def open(self) -> None:
@@ -178,11 +186,16 @@ class Transport:
                 if len(neighbour) in {4, 16} and not self._table.has(neighbour):
                     self._prober.probe(link, neighbour, source)
                     # Many routers answer no address from another network, but the address 0.
-                    is_near = any(is_in_network(neighbour, *own) for own in self.networks(name))
+                    is_near = any(is_in_network(neighbour, *own) for own in self._own_on(name))
                     if len(neighbour) == 4 and source and not is_near:
                         self._prober.probe(link, neighbour, NO_ADDRESS)
 
     def networks(self, name: str) -> tuple[tuple[Address, int], ...]:
+        """Return the networks in which the link *name* has neighbours; none if any may be."""
+        own = self._own_on(name)
+        return own and (*own, *self._virtual_networks.get(name, ()))
+
+    def _own_on(self, name: str) -> tuple[tuple[Address, int], ...]:
         """Return this machine's own addresses on the link *name*, with their prefix lengths."""
         return tuple(
             (address, prefix)

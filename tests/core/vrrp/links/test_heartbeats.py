@@ -97,11 +97,28 @@ def test_the_router_of_a_peers_own_uplink_is_no_neighbour():
     first, second = Director(1, 11), Director(2, 21)
     near, far = parse_address("198.51.101.254"), parse_address("198.51.100.254")
     first.watch.links["eth1"].on_neighbours([far, near], [far])
-    second.watch.links["eth1"].networks = ((parse_address("198.51.101.2"), 24),)
     for now in (1.0, 1.25):
         first.receive([it for it in second.beat(now) if it.link == "eth0"], now)
         second.receive([it for it in first.beat(now) if it.link == "eth0"], now)
+    # The address may come after the names, as with DHCP.
+    second.watch.links["eth1"].networks = ((parse_address("198.51.101.2"), 24),)
     assert second.watch.links["eth1"].neighbours == (near,)
+
+
+def test_a_link_that_was_shared_keeps_the_peers_gateway_after_a_loss_of_carrier():
+    first, second = Director(1, 11), Director(2, 21)
+    gateway = parse_address("198.51.100.254")
+    first.watch.links["eth1"].on_neighbours([gateway], [gateway])
+    second.watch.links["eth1"].networks = ((parse_address("198.51.101.2"), 24),)
+    for now in (1.0, 1.25):
+        first.receive(second.beat(now), now)
+        second.receive(first.beat(now), now)
+    for is_up in (False, True):
+        second.watch.follow({"eth0": True, "eth1": is_up}, 1.3)
+    for now in (1.5, 3.0):
+        first.receive([it for it in second.beat(now) if it.link == "eth0"], now)
+        second.receive([it for it in first.beat(now) if it.link == "eth0"], now)
+    assert second.watch.links["eth1"].gateways == (gateway,)
 
 
 @pytest.mark.parametrize("links", [1, 255])
