@@ -1,7 +1,7 @@
 """An operator's ``handover`` of one instance: what it changes in the conditions."""
 
 from math import inf
-from typing import Final, NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -12,13 +12,16 @@ from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.states import Cause, State
 
+if TYPE_CHECKING:
+    from lvskeeper.units import Address
+
 MAX_RETURNS: Final = 2
 """A peer that gives the role back this often in a row, each time soon, is handed over itself."""
 
 
 @final
 class Terms(NamedTuple):
-    """What the operator has accepted by ``--force``."""
+    """What the operator has accepted with the order."""
 
     unchecked: bool = False
     """Whether no peer has answered."""
@@ -34,6 +37,8 @@ class Handover:
         self.terms: Final = terms
         self.leaving = leaving
         self._accepted = terms.lowered
+        self._highest: dict[Address, int] = {}
+        """The highest priority that each peer has had since the order."""
         self._assumes_peer = terms.unchecked
         self._left = -inf
         self._returns = 0
@@ -52,9 +57,17 @@ class Handover:
             self._assumes_peer = self.terms.unchecked and is_worth
 
     def counted(self, peer: Condition) -> Condition:
-        """Return *peer* without the failures that the operator has accepted, until they end."""
+        """Return *peer* without the accepted failures, and with each later fall of its priority.
+
+        A tracked file with a positive weight, and an older version, show a failure only so.
+        """
+        highest = self._highest.get(peer.source, 0)
         if peer.master:
             self._accepted = min(self._accepted, peer.lowered)
+        if peer.able and not peer.waits:  # at its start, its checks have no result yet
+            self._highest[peer.source] = max(highest, peer.priority)
+        if 0 < peer.priority < highest:
+            return replace(peer, lowered=max(peer.lowered, highest - peer.priority))
         return replace(peer, lowered=0) if peer.lowered <= self._accepted else peer
 
     def assumed(self, own: Condition) -> Condition | None:

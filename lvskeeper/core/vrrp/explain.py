@@ -35,8 +35,8 @@ def order_notes(instance: Instance) -> Iterator[str]:
             yield f"{name} outranks this director, which {criterion.value}"
         elif (criterion := outranks(standing.own, peer)) is not None:
             yield f"this director outranks {name}, which {criterion.value}"
-        elif standing.own.is_kept_back and peer.lowered > standing.own.lowered:
-            yield f"a tracked object has failed on {name}, so the priorities decide"
+        elif standing.own.is_kept_back and peer.lowered:
+            yield f"{name} has lost priority, so the priorities decide"
 
 
 def _listed(faults: Iterable[Fault]) -> str:

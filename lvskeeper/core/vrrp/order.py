@@ -116,7 +116,7 @@ def outranks(first: Condition, second: Condition) -> Criterion | None:
     """Return why *first* should be master rather than *second*, whatever their priorities are."""
     for criterion, own, other in zip(Criterion, first.rank, second.rank, strict=True):
         if own != other:
-            has_failed = first.impaired or first.lowered > second.lowered
+            has_failed = first.impaired or first.lowered > 0
             return None if own < other or (has_failed and criterion in PREFERENCES) else criterion
     return None
 

@@ -1,0 +1,35 @@
+"""Which failures of the peer end a handover."""
+
+from msgspec.structs import replace
+
+from lvskeeper.core.election.handover import Handover, Terms
+from lvskeeper.core.vrrp.order import Condition, outranks
+from lvskeeper.units import parse_address
+
+PEER = Condition(parse_address("192.0.2.2"), master=True)
+OWN = Condition(priority=130, lowered=20, handed_over=True)
+
+
+def stays_away(terms, *states, peer=PEER):
+    """Return for each priority and loss of the peer whether it keeps the addresses."""
+    order = Handover(terms)
+    peers = (replace(peer, priority=priority, lowered=lowered) for priority, lowered in states)
+    return [outranks(order.counted(found), OWN) is not None for found in peers]
+
+
+def test_a_later_failure_of_the_peer_counts_beside_an_equal_one_here():
+    assert stays_away(Terms(), (100, 0), (80, 20), (100, 0)) == [True, False, True]
+
+
+def test_an_accepted_failure_counts_only_when_it_comes_back():
+    assert stays_away(Terms(lowered=20), (80, 20), (100, 0), (80, 20)) == [True, True, False]
+
+
+def test_a_further_failure_counts_on_an_older_version_that_has_only_a_flag():
+    older, states = replace(PEER, master=False), ((90, 1), (30, 1), (90, 1))
+    assert stays_away(Terms(lowered=1), *states, peer=older) == [True, False, True]
+
+
+def test_the_fall_of_a_file_with_a_positive_weight_counts_until_it_ends():
+    states = (160, 0), (100, 60), (100, 0), (160, 0)
+    assert stays_away(Terms(), *states) == [True, False, False, True]
