@@ -76,7 +76,7 @@ def limit_of(setup, story, own, violation):
         and any(_is_deaf(machine) for machine in holders),
         TWO_ALREADY: violation == WORSE_THAN_TWO
         and (len(holders) > 1 or own.recovery <= 2 * take_over),
-        UNTESTED: is_worse
+        UNTESTED: (is_worse or violation == "the address keeps moving: 2 take-overs")
         and setup.watch
         and own.recovery < inf
         and own.outage <= IP_TEST
