@@ -68,9 +68,8 @@ def limit_of(setup, story, own, violation):
         and any(machine.plain and not machine.healthy for machine in holders),
         FORCED: "force" in names and violation.startswith("a failed"),
         UNTRACKED: violation == "a handover fails clients"
-        and all(
-            machine.healthy and not own.site.network.could_serve(machine) for machine in holders
-        ),
+        and all(machine.healthy for machine in holders)
+        and not all(map(own.site.network.could_serve, holders)),
         DEAF: is_worse
         and (setup.waits or bool(names & {*ORDERS, "no_ports"}))
         and any(_is_deaf(machine) for machine in holders),
