@@ -21,7 +21,7 @@ MAX_RETURNS: Final = 2
 
 @final
 class Terms(NamedTuple):
-    """What the operator has accepted with the order."""
+    """What the operator has accepted by ``--force``."""
 
     unchecked: bool = False
     """Whether no peer has answered."""
@@ -56,10 +56,11 @@ class Handover:
             is_worth = not has_failed and self._returns < MAX_RETURNS
             self._assumes_peer = self.terms.unchecked and is_worth
 
-    def counted(self, peer: Condition) -> Condition:
+    def counted(self, peer: Condition, own: Condition) -> Condition:
         """Return *peer* without the accepted failures, and with each later fall of its priority.
 
-        A tracked file with a positive weight, and an older version, show a failure only so.
+        That fall counts beside any loss of *own*. A tracked file with a positive weight, and an
+        older version, show a failure in no other way.
         """
         highest = self._highest.get(peer.source, 0)
         if peer.master:
@@ -67,7 +68,7 @@ class Handover:
         if peer.able and not peer.waits:  # at its start, its checks have no result yet
             self._highest[peer.source] = max(highest, peer.priority)
         if 0 < peer.priority < highest:
-            return replace(peer, lowered=max(peer.lowered, highest - peer.priority))
+            return replace(peer, lowered=own.lowered + highest - peer.priority)
         return replace(peer, lowered=0) if peer.lowered <= self._accepted else peer
 
     def assumed(self, own: Condition) -> Condition | None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @final
 class Doubt(NamedTuple):
-    """Why the best peer should not get the instance *key*, or a failure that both have."""
+    """Why the best peer should not get the instance *key*."""
 
     key: InstanceKey
     peer: str = ""
@@ -68,7 +68,7 @@ class PeerConditions:
         peers = [*self.published(instance.key, own, now).values()]
         if order is None:
             return tuple(peers)
-        peers = [order.counted(peer) for peer in peers]
+        peers = [order.counted(peer, own) for peer in peers]
         if own.master and not own.leaving:
             # It gives the role back only to a peer that would pass the command's test again.
             answers = self._inquiry.answers(instance.key, now)
@@ -99,9 +99,9 @@ class PeerConditions:
         counted = [replace(peer, waits=peer.waits or any(lacks[at])) for at, peer in peers.items()]
         if (best := successor(counted) or next(iter(counted), None)) is None:
             return Doubt(key)
+        if outranks(best, own) is not None:
+            return None
         answer, (problem, services) = answers[best.source].answer, lacks[best.source]
-        if outranks(_beyond(best, own), own) is not None:
-            return Doubt(key, answer.name, lowered=best.lowered) if best.lowered else None
         problem = answer.problem or problem or _why_not(peers[best.source], answer, own)
         return Doubt(key, answer.name, problem, services, best.lowered)
 
@@ -147,13 +147,8 @@ class PeerConditions:
         return "has other addresses" * (answer.instance != instance.spec.number), tuple(missing)
 
 
-def _beyond(peer: Condition, own: Condition) -> Condition:
-    """Return *peer* without the loss of priority that this director has too."""
-    return replace(peer, lowered=max(peer.lowered - own.lowered, 0))
-
-
 def _why_not(peer: Condition, answer: Answer, own: Condition) -> str:
-    if outranks(_beyond(peer, own), own) is not None:
+    if outranks(peer, own) is not None:
         return ""
     if (criterion := outranks(own, peer)) is not None:
         return criterion.value

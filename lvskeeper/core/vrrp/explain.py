@@ -35,7 +35,7 @@ def order_notes(instance: Instance) -> Iterator[str]:
             yield f"{name} outranks this director, which {criterion.value}"
         elif (criterion := outranks(standing.own, peer)) is not None:
             yield f"this director outranks {name}, which {criterion.value}"
-        elif standing.own.is_kept_back and peer.lowered:
+        elif standing.own.is_kept_back and peer.lowered > standing.own.lowered:
             yield f"{name} has lost priority, so the priorities decide"
 
 

@@ -115,8 +115,10 @@ class Standing(Struct, frozen=True):
 def outranks(first: Condition, second: Condition) -> Criterion | None:
     """Return why *first* should be master rather than *second*, whatever their priorities are."""
     for criterion, own, other in zip(Criterion, first.rank, second.rank, strict=True):
+        if criterion is Criterion.WAITS and own > other and first.lowered:
+            continue  # the other's failure may be the lesser one, whatever the weights are
         if own != other:
-            has_failed = first.impaired or first.lowered > 0
+            has_failed = first.impaired or first.lowered > second.lowered
             return None if own < other or (has_failed and criterion in PREFERENCES) else criterion
     return None
 

@@ -10,11 +10,11 @@ PEER = Condition(parse_address("192.0.2.2"), master=True)
 OWN = Condition(priority=130, lowered=20, handed_over=True)
 
 
-def stays_away(terms, *states, peer=PEER):
+def stays_away(terms, *states, peer=PEER, own=OWN):
     """Return for each priority and loss of the peer whether it keeps the addresses."""
     order = Handover(terms)
     peers = (replace(peer, priority=priority, lowered=lowered) for priority, lowered in states)
-    return [outranks(order.counted(found), OWN) is not None for found in peers]
+    return [outranks(order.counted(found, own), own) is not None for found in peers]
 
 
 def test_a_later_failure_of_the_peer_counts_beside_an_equal_one_here():
@@ -22,7 +22,13 @@ def test_a_later_failure_of_the_peer_counts_beside_an_equal_one_here():
 
 
 def test_an_accepted_failure_counts_only_when_it_comes_back():
-    assert stays_away(Terms(lowered=20), (80, 20), (100, 0), (80, 20)) == [True, True, False]
+    states = (40, 60), (100, 0), (40, 60)
+    assert stays_away(Terms(lowered=60), *states) == [True, True, False]
+
+
+def test_a_failure_of_both_counts_when_it_has_ended_here():
+    assert stays_away(Terms(), (80, 20)) == [True]
+    assert stays_away(Terms(), (80, 20), own=replace(OWN, lowered=0)) == [False]
 
 
 def test_a_further_failure_counts_on_an_older_version_that_has_only_a_flag():

@@ -131,11 +131,7 @@ class HandoverOrders:
         keys = self._chosen(request.instances)
         names = [self._driver.runtimes[key].name for key in keys]
         unchecked = not all(doubt.peer for doubt in doubts)
-        # No peer is asked for a backup, so a repeated order keeps what the first has accepted.
-        backups = set(keys).difference(self._masters(keys))
-        earlier = filter(None, (self._driver.runtimes[key].handover for key in backups))
-        losses = [doubt.lowered for doubt in doubts] + [order.lowered for order in earlier]
-        lowered = max(losses, default=0)
+        lowered = max((doubt.lowered for doubt in doubts), default=0)
         order = Order(self._loop.time(), by, escape_controls(request.reason), unchecked, lowered)
         if request.instances:
             self._orders.update(dict.fromkeys(names, order))
