@@ -30,7 +30,6 @@ from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Apply, Router
 from lvskeeper.core.vrrp.order import Condition, Criterion, Proof, Standing
 from lvskeeper.core.vrrp.states import MUTE, State
-from lvskeeper.core.vrrp.tracking.priority import TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
 from lvskeeper.core.vrrp.wire import readiness
@@ -39,6 +38,7 @@ from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
     from lvskeeper.core.vrrp.links import watch as links
+    from lvskeeper.core.vrrp.tracking.priority import Verdict
 
 STRANGER_INTERVAL: Final = 10.0
 """Seconds between two questions to a master that has turned out to belong to another pair."""
@@ -59,6 +59,8 @@ class _Seat:
         """Routers that have shown excluded addresses of this instance."""
         self.stranger_queried = -inf
         self.fall: Final = Fall()
+        self.basis: tuple[Verdict, Address] | None = None
+        """The verdict and the source at its last review."""
 
 
 @final
@@ -113,11 +115,10 @@ class Election:
         if facts != self._facts:
             self._facts, self._changed = facts, set(self._seats)
 
-    def on_status(self, track: TrackId) -> None:
-        """Note a new status of *track*, which may change a condition and no priority."""
+    def on_tracking(self) -> None:
+        """Note new results of tracking and new sources; the machines may report neither."""
         for key, instance in self._router.instances.items():
-            losses = instance.verdict.losses
-            if self._seats[key].failures or any(term.id == track for term in losses):
+            if (instance.verdict, instance.source) != self._seats[key].basis:
                 self._changed.add(key)
 
     def on_effect(self, effect: fx.Effect, now: float) -> None:
@@ -304,8 +305,9 @@ class Election:
         found = []
         for key in keys:
             # What its priority has fallen by as master no longer counts once it is backup.
-            own = replace(self._own[key], lowered=Health.of(self._router.unit(key)).lowered)
-            found.append(self.peers.doubt(self._router.instances[key], own, since, now))
+            health, instance = Health.of(self._router.unit(key)), self._router.instances[key]
+            own = replace(self._own[key], lowered=health.lowered)
+            found.append(self.peers.doubt(instance, own, health.failures, since, now))
         return [*filter(None, found)]
 
     # -- conditions
@@ -354,6 +356,7 @@ class Election:
             yield from self._report_wait(member, wait, now)
             is_new = (own, health.failures) != (self._own.get(key), seat.failures)
             self._own[key], seat.failures = own, health.failures
+            seat.basis = member.verdict, member.source
             if is_new:
                 self._is_published = False
                 if self.inquiry.is_followed(key, now):

@@ -79,10 +79,13 @@ class PeerConditions:
                     peers[at] = replace(peer, master=False, waits=True)
         return tuple(peers or filter(None, [order.assumed(own)]))
 
-    def doubt(self, instance: Instance, own: Condition, since: float, now: float) -> Doubt | None:
+    def doubt(
+        self, instance: Instance, own: Condition, failures: str, since: float, now: float
+    ) -> Doubt | None:
         """Return what speaks against a handover of *instance*, by the answers after *since*.
 
-        The peer must outrank this director as it would be with the order, and not impaired.
+        The peer must outrank this director as it would be with the order, and not impaired. Its
+        own *failures* excuse only the same ones there.
         """
         key, own = instance.key, replace(own, impaired=False, leaving=False, handed_over=True)
         answers, published = self._answers(key, since, now), self.published(key, own, now)
@@ -99,9 +102,11 @@ class PeerConditions:
         counted = [replace(peer, waits=peer.waits or any(lacks[at])) for at, peer in peers.items()]
         if (best := successor(counted) or next(iter(counted), None)) is None:
             return Doubt(key)
+        answer, (problem, services) = answers[best.source].answer, lacks[best.source]
+        if not set(answer.failures.split(", ")).issubset(failures.split(", ")):
+            own = replace(own, lowered=0)
         if outranks(best, own) is not None:
             return None
-        answer, (problem, services) = answers[best.source].answer, lacks[best.source]
         problem = answer.problem or problem or _why_not(peers[best.source], answer, own)
         return Doubt(key, answer.name, problem, services, best.lowered)
 

@@ -404,7 +404,7 @@ class VrrpDriver:
         """Handle a new status of a tracked object."""
         with self.turn() as now:
             self.apply(self._core.on_status(track, status, now), now)
-            self.election.on_status(track)
+            self.election.on_tracking()
 
     # -- packets
 

@@ -341,6 +341,7 @@ class InterfaceMonitor:
                     self._driver.event(key, ev.AnnouncementDue(occasion), now)
         for track, status in self.statuses():
             self._driver.apply(self._driver.core.on_status(track, status, now), now)
+        self._driver.election.on_tracking()
         self._arm_holds()
 
     def _arm_holds(self) -> None:
