@@ -9,7 +9,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         super().__init__()
         self._now = 0.0
         self._selector = self
-        self._readers = {}
+        self._readers = {}  # by identity, because some simulated sockets have no hash
 
     def time(self):
         return self._now
@@ -37,13 +37,13 @@ class VirtualLoop(asyncio.BaseEventLoop):
         pass
 
     def add_reader(self, sock, callback, *arguments):
-        self._readers[sock] = callback, arguments, contextvars.copy_context()
+        self._readers[id(sock)] = callback, arguments, contextvars.copy_context()
 
     def remove_reader(self, sock):
-        self._readers.pop(sock, None)
+        self._readers.pop(id(sock), None)
 
     def wake(self, sock):
         """Call the reader of the simulated socket *sock*."""
-        if reader := self._readers.get(sock):
+        if reader := self._readers.get(id(sock)):
             callback, arguments, context = reader
             context.run(callback, *arguments)

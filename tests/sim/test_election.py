@@ -58,6 +58,11 @@ def test_a_recording_replays_the_order(finding):
     assert [found for it in segments if (found := differences(it, replay(it)))] == []
 
 
+@pytest.mark.parametrize("weight", ["-60", "2", "0", "impaired"])
+def test_a_healthy_pair_accepts_a_handover(weight):
+    assert play(Setup(weight=weight), "handover@a").result is True
+
+
 def test_a_pair_sends_no_question_while_all_is_well():
     async def work(site):
         await site.start()

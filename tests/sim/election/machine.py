@@ -85,7 +85,7 @@ class Daemon:
         version = machine.setup.versions[machine.number - 1]
         code = self.code = code_of(CURRENT if version == KEEPALIVED else version)
         self._loop, self._changed = asyncio.get_running_loop(), None
-        self._setup, self._down = machine.setup, set()
+        self._setup, self._down, self._has_result = machine.setup, set(), False
         self.driver = driver = code.driver.VrrpDriver(machine.events.append, self, lambda: 0.0)
         self._claims = code.claims.ClaimListener(driver, lambda mac: mac == machine.mac)
         self._services = code.services.ServiceTracking(driver, lambda _: None)
@@ -100,9 +100,15 @@ class Daemon:
         self.orders.follow()
         self.follow()
         driver.start()
-        self._tasks = [self.spawn(self._upkeep())]
+        self._tasks = [self.spawn(self._upkeep()), self.spawn(self._run_script())]
         if hasattr(self.orders, "return_roles"):
             self._tasks.append(self.spawn(self.orders.return_roles()))
+
+    async def _run_script(self):
+        """Let the script have its first result after the start, as a real one has."""
+        await self._loop.advance(0.01)
+        self._has_result = True
+        self.follow()
 
     def call(self, function):
         self._context.copy().run(function)
@@ -126,7 +132,8 @@ class Daemon:
             priority.TrackId(priority.TrackKind(kind), name)
             for kind, name in (("script", "app"), ("interface", "port"))
         )
-        return {**services, script: priority.Status(self.machine.healthy), port: priority.HEALTHY}
+        result = {script: priority.Status(self.machine.healthy)} if self._has_result else {}
+        return {**services, **result, port: priority.HEALTHY}
 
     def follow(self):
         """Notice what has changed: the file, the links, the program and the IPVS process."""
