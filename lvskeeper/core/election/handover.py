@@ -57,17 +57,17 @@ class Handover:
             self._assumes_peer = self.terms.unchecked and is_worth
 
     def counted(self, peer: Condition, own: Condition) -> Condition:
-        """Return *peer* without the accepted failures, and with each later fall of its priority.
+        """Return *peer* without the accepted failures; a later one counts beside any of *own*.
 
-        That fall counts beside any loss of *own*. A tracked file with a positive weight, and an
-        older version, show a failure in no other way.
+        The fall of its priority shows a later failure, also of a version that has only a flag. A
+        fall alone does not count: a reload may be its cause.
         """
         highest = self._highest.get(peer.source, 0)
         if peer.master:
             self._accepted = min(self._accepted, peer.lowered)
         if peer.able and not peer.waits:  # at its start, its checks have no result yet
             self._highest[peer.source] = max(highest, peer.priority)
-        if 0 < peer.priority < highest:
+        if peer.lowered and 0 < peer.priority < highest:
             return replace(peer, lowered=own.lowered + highest - peer.priority)
         return replace(peer, lowered=0) if peer.lowered <= self._accepted else peer
 

@@ -36,6 +36,5 @@ def test_a_further_failure_counts_on_an_older_version_that_has_only_a_flag():
     assert stays_away(Terms(lowered=1), *states, peer=older) == [True, False, True]
 
 
-def test_the_fall_of_a_file_with_a_positive_weight_counts_until_it_ends():
-    states = (160, 0), (100, 60), (100, 0), (160, 0)
-    assert stays_away(Terms(), *states) == [True, False, False, True]
+def test_a_lower_priority_by_a_reload_counts_only_while_the_peer_publishes_the_fall():
+    assert stays_away(Terms(), (104, 0), (102, 2), (102, 0)) == [True, False, True]
