@@ -341,7 +341,7 @@ class Election:
             master=first.state is State.MASTER,
             able=health.able and first.key not in self._stopped,
             impaired=health.impaired,
-            lowered=max(health.lowered, fallen),
+            lowered=health.lowered + fallen,  # so a new failure outweighs an equal one of a peer
             leaving=order is not None and order.leaving,
             handed_over=order is not None,
         )

@@ -51,7 +51,7 @@ class Condition(Struct, frozen=True, array_like=True):
     impaired: bool = False
     """Whether it is impaired, apart from what follows from this order."""
     lowered: int = 0
-    """The priority that it has lost by failures of tracked objects, or has just lost as master."""
+    """The priority that failures of tracked objects cost it, plus its recent fall as master."""
     proof: Proof = Proof.ANSWER
     leaving: bool = False
     """Whether it has been master ever since an operator's ``handover``."""
@@ -115,8 +115,6 @@ class Standing(Struct, frozen=True):
 def outranks(first: Condition, second: Condition) -> Criterion | None:
     """Return why *first* should be master rather than *second*, whatever their priorities are."""
     for criterion, own, other in zip(Criterion, first.rank, second.rank, strict=True):
-        if criterion is Criterion.WAITS and own > other and first.lowered:
-            continue  # the other's failure may be the lesser one, whatever the weights are
         if own != other:
             has_failed = first.impaired or first.lowered > second.lowered
             return None if own < other or (has_failed and criterion in PREFERENCES) else criterion

@@ -41,8 +41,7 @@ def test_a_wait_or_a_handover_never_favours_a_director_with_a_failure():
     for kept in (Condition(waits=True), Condition(handed_over=True), Condition(proof=Proof.NONE)):
         assert outranks(well, kept)
         assert not outranks(replace(well, lowered=2), kept)
-        is_favoured = outranks(replace(well, lowered=2), replace(kept, lowered=2)) is not None
-        assert is_favoured is not kept.waits
+        assert outranks(replace(well, lowered=2), replace(kept, lowered=2))
         assert outranks(kept, replace(well, impaired=True)) is Criterion.IMPAIRED
 
 
