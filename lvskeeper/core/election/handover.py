@@ -37,8 +37,8 @@ class Handover:
         self.terms: Final = terms
         self.leaving = leaving
         self._accepted = terms.lowered
-        self._highest: dict[Address, int] = {}
-        """The highest priority that each peer has had since the order."""
+        self._best: dict[Address, tuple[int, int]] = {}
+        """The least loss of each peer since the order, negated, and its highest priority then."""
         self._assumes_peer = terms.unchecked
         self._left = -inf
         self._returns = 0
@@ -59,16 +59,16 @@ class Handover:
     def counted(self, peer: Condition, own: Condition) -> Condition:
         """Return *peer* without the accepted failures; a later one counts beside any of *own*.
 
-        The fall of its priority shows a later failure, also of a version that has only a flag. A
-        fall alone does not count: a reload may be its cause.
+        The loss is the same for all members of a sync group. An older version has only a flag for
+        it, so there the priority shows a further failure.
         """
-        highest = self._highest.get(peer.source, 0)
         if peer.master:
             self._accepted = min(self._accepted, peer.lowered)
-        if peer.able and not peer.waits:  # at its start, its checks have no result yet
-            self._highest[peer.source] = max(highest, peer.priority)
-        if peer.lowered and 0 < peer.priority < highest:
-            return replace(peer, lowered=own.lowered + highest - peer.priority)
+        if peer.priority and peer.able and not peer.waits:  # at its start, it has no results yet
+            present = -peer.lowered, peer.priority
+            best = self._best[peer.source] = max(self._best.get(peer.source, present), present)
+            if peer.lowered and present < best:
+                return replace(peer, lowered=own.lowered + peer.lowered)
         return replace(peer, lowered=0) if peer.lowered <= self._accepted else peer
 
     def assumed(self, own: Condition) -> Condition | None:

@@ -21,6 +21,10 @@ def test_a_later_failure_of_the_peer_counts_beside_an_equal_one_here():
     assert stays_away(Terms(), (100, 0), (80, 20), (100, 0)) == [True, False, True]
 
 
+def test_it_also_counts_for_a_member_of_a_group_whose_priority_stays():
+    assert stays_away(Terms(), (100, 0), (100, 20)) == [True, False]
+
+
 def test_an_accepted_failure_counts_only_when_it_comes_back():
     states = (40, 60), (100, 0), (40, 60)
     assert stays_away(Terms(lowered=60), *states) == [True, True, False]
