@@ -13,6 +13,7 @@ from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT
 from lvskeeper.core.vrrp.states import Cause, State
 
+LACKS: Final = "it does not have the master's {} yet"
 CATCH_UP_TIMEOUT: Final = 60.0
 """Seconds. A switch port with spanning tree may need 50 s before it forwards."""
 PROBES: Final = 3
@@ -64,7 +65,7 @@ class Waiting:
         self._lacking_since = min(self._lacking_since, now) if self.lacking else inf
         if facts.problem or not self.lacking or now - self._lacking_since >= CATCH_UP_TIMEOUT:
             return facts.problem
-        return f"it does not have the master's {self.lacking} yet"
+        return LACKS.format(self.lacking)
 
     def delayed_for(self, now: float) -> str:
         """Return why its take-over is delayed; empty if it is not."""

@@ -8,6 +8,7 @@ from typing import Final, final
 
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_TIMEOUT
 from lvskeeper.core.election.peers import Doubt
+from lvskeeper.core.election.waits import LACKS
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
 from lvskeeper.core.vrrp.wire.validate import Received
@@ -17,6 +18,8 @@ from lvskeeper.daemon.router.instance import SocketKey
 
 REPEATS: Final = 3
 """How often a question is sent within its timeout."""
+ORDERS_TIMEOUT: Final = 7.0
+"""Seconds for a peer to fetch the orders; one more question must fit into the command's time."""
 MORE_ANSWERS_DELAY: Final = 0.02
 """Seconds after the first answers in which a third director can answer, too."""
 
@@ -45,7 +48,19 @@ class Inquiry:
         return self._election.peers.successors(self._present(keys), since, self._loop.time())
 
     async def doubts(self, keys: Collection[InstanceKey]) -> list[Doubt]:
-        """Return what speaks against a handover of *keys*."""
+        """Return what speaks against a handover of *keys*.
+
+        A peer that has just started gets the time to fetch the operators' orders.
+        """
+        until, lacks_orders = self._loop.time() + ORDERS_TIMEOUT, LACKS.format("orders")
+        while True:
+            found = await self._doubts_now(keys)
+            is_early = any(doubt.problem.endswith(lacks_orders) for doubt in found)
+            if not is_early or self._loop.time() >= until:
+                return found
+            await asyncio.sleep(QUESTION_INTERVAL / 2)
+
+    async def _doubts_now(self, keys: Collection[InstanceKey]) -> list[Doubt]:
         since, election = await self._query(keys, QUESTION_INTERVAL), self._election
 
         def query(now: float) -> None:
