@@ -44,7 +44,7 @@ schedules: ready-test ## 200,000 schedules of the VRRP simulator, for a night (4
 	@LVSKEEPER_SCHEDULES=34000 $(PYTHON) -m pytest -p no:cacheprovider -o timeout=0 \
 		--hypothesis-profile=night tests/sim
 
-elections: ready-test ## faults and pairs of faults in the simulator, beside plain VRRP (20 minutes)
+elections: ready-test ## faults and pairs of faults in the simulator, beside plain VRRP (30 minutes)
 	@PYTHONPATH=tests $(PYTHON) -m sim.election.judge
 
 stories: ready-test ## 450 stories of real servers that fail, with and without our shortcuts (3 minutes)
