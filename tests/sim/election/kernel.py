@@ -60,6 +60,7 @@ class AdvertPair(Socket):
     def has_lost_group(self, _joined):
         return False
 
+    # It needs the signature of the real socket, so one argument is unused.
     def send(self, message, source, destination, ttl, *, transparent=False):  # noqa: ARG002
         if ADVERT in self.machine.ports[self._link].filters[OUT]:
             errors = self.daemon.code.errors

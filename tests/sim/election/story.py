@@ -150,6 +150,7 @@ def play_endings(setup, steps, endings, examine, *, plain):
             os.close(writing)
             with os.fdopen(reading, "rb") as pipe:
                 data = pipe.read()
+            # The wait may block, because the time is simulated.
             assert os.waitpid(child, 0)[1] == 0, f"{setup} {steps} {last}"  # noqa: ASYNC222
             return pickle.loads(data)
         try:
