@@ -123,6 +123,10 @@ def test_a_reload_that_lowers_the_master_ends_only_the_waits_of_that_time(pause,
     assert simulate(Setup(waits=True), work) == "ab"[waits]
 
 
+def test_a_director_without_a_source_address_can_publish_its_condition():
+    assert play(Setup(), "handover@a link_down@b").served[-1][1] == "a"
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])

@@ -398,9 +398,10 @@ class Election:
     def _answer(self, key: InstanceKey) -> Answer:
         instance, seat, own = self._router.instances[key], self._seats[key], self._own[key]
         problem = problem_of(instance, seat.wait, handed_over=own.handed_over)
+        source = format_address(instance.source) if instance.source else "no address"
         return Answer(
             0,
-            f"{self._name} ({format_address(instance.source)})",
+            f"{self._name} ({source})",
             instance.spec.number,
             instance.priority,
             readiness.shortened(problem),

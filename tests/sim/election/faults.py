@@ -58,7 +58,7 @@ async def repair(machine):
         port.island, port.carrier = 0, True
         for kinds in (*port.loses.values(), *port.filters.values()):
             kinds.clear()
-    machine.update(healthy=True, shortage="")
+    machine.update(healthy=True, has_source=True, shortage="")
 
 
 @fault
@@ -72,6 +72,13 @@ async def flap(machine):
 async def no_carrier(machine):
     machine.ports[FRONT].carrier = False
     machine.update()
+
+
+@fault
+async def link_down(machine):
+    """The link also loses the source address of the adverts, as with IPv6 or DHCP."""
+    machine.ports[FRONT].carrier = False
+    machine.update(has_source=False)
 
 
 @fault

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from sim.election.code import CURRENT, code_of
 from sim.election.kernel import DAEMON, index_of
-from sim.election.network import LINKS, Port, address
+from sim.election.network import FRONT, LINKS, Port, address
 from sim.election.setups import KEEPALIVED, NAMES, SERVICE, spec_of
 
 from lvskeeper.kernel.network.neighbour_claims import Claim
@@ -18,7 +18,7 @@ class Machine:
         self.ports = {link: Port(link, address(link, number)) for link in LINKS}
         self.plain = setup.versions[number - 1] == KEEPALIVED
         self.setup = setup.plain if self.plain else setup
-        self.on = self.healthy = self.knows_neighbours = True
+        self.on = self.healthy = self.knows_neighbours = self.has_source = True
         self.shortage = ""
         self.daemon = self.saved = None
         self.holds = set()
@@ -161,6 +161,12 @@ class Daemon:
                     if name in {config.spec.key.interface, *config.other_links}:
                         driver.event(config.spec.key, event, now)
         self._down = down
+        for config in spec.instances:
+            key = config.spec.key
+            source = config.spec.source if machine.has_source or key.interface != FRONT else b""
+            if source != driver.core.instances[key].source:
+                with driver.turn() as now:
+                    driver.event(key, code.events.SourceChanged(source), now)
         self._report()
 
     def _report(self):
