@@ -27,6 +27,8 @@ that publishes its condition gets one sooner.
 """
 IN_FLIGHT: Final = 0.4
 """The part of an advert interval after a last advert in which another may still come."""
+MIN_LAST_ADVERT_TIMEOUT: Final = 1.0
+"""Seconds. A last advert follows the removal of the addresses, which is slow on a busy machine."""
 TOLERATED_LOOP_DELAY: Final = 0.010
 """Seconds. A delay of the event loop up to this is normal, even if the skew time is shorter."""
 
@@ -309,7 +311,7 @@ class InstanceState(Struct, eq=False):
 
     def expect_last_advert(self, former: Address, now: float) -> None:
         """Expect one more advert from *former*: it yields, and does not contend."""
-        self.former, self.former_until = former, now + self.known
+        self.former, self.former_until = former, now + max(self.known, MIN_LAST_ADVERT_TIMEOUT)
 
     def is_last_advert(self, source: Address, now: float) -> bool:
         """Return whether an advert from *source* is the last one expected from it.

@@ -229,6 +229,14 @@ def test_a_last_advert_that_comes_late_shows_a_second_master() -> None:
     assert kinds(emitted)[:2] == [fx.ContentionBegan, fx.LowerReceived]
 
 
+def test_a_busy_master_may_send_its_last_advert_after_several_short_intervals() -> None:
+    vi = backup(spec(interval=0.2))
+    vi.on_advert(advert(0, 0.2), LOW, 100.1)
+    expire(vi)
+    emitted = vi.on_advert(advert(1, 0.2), LOW, vi.since + 0.5)
+    assert emitted == [fx.Announce(KEY, Occasion.LOWER_PRIORITY)]
+
+
 def test_a_third_router_follows_the_winner_after_the_last_advert_of_the_other() -> None:
     vi = backup(spec())
     vi.on_advert(advert(150), LOW, 100.0)
