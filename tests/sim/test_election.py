@@ -123,6 +123,17 @@ def test_a_reload_that_lowers_the_master_ends_only_the_waits_of_that_time(pause,
     assert simulate(Setup(waits=True), work) == "ab"[waits]
 
 
+@pytest.mark.parametrize(
+    ("story", "holder"),
+    [
+        ("program_dies handover@a restart@a", "b"),
+        ("handover@a stop@a program_dies restart@a", "a"),
+    ],
+)
+def test_a_restart_does_not_hide_which_failure_came_after_the_handover(story, holder):
+    assert [machine.name for machine in play(Setup(), story).site.holders] == [holder]
+
+
 def test_a_director_without_a_source_address_can_publish_its_condition():
     assert play(Setup(), "handover@a link_down@b").served[-1][1] == "a"
 

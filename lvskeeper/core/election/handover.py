@@ -21,12 +21,14 @@ MAX_RETURNS: Final = 2
 
 @final
 class Terms(NamedTuple):
-    """What the operator has accepted by ``--force``."""
+    """The state of the peer when the operator gave the order."""
 
     unchecked: bool = False
     """Whether no peer has answered."""
     lowered: int = 0
-    """The priority that the peer had lost."""
+    """The loss of priority that the operator has accepted by ``--force``."""
+    known_loss: int | None = None
+    """The priority that the peer had lost, also by failures that this director shared."""
 
 
 @final
@@ -66,7 +68,8 @@ class Handover:
             self._accepted = min(self._accepted, peer.lowered)
         if peer.priority and peer.able and not peer.waits:  # at its start, it has no results yet
             present = -peer.lowered, peer.priority
-            best = self._best[peer.source] = max(self._best.get(peer.source, present), present)
+            first = present if self.terms.known_loss is None else (-self.terms.known_loss, 0)
+            best = self._best[peer.source] = max(self._best.get(peer.source, first), present)
             if peer.lowered and present < best:
                 return replace(peer, lowered=own.lowered + peer.lowered)
         return replace(peer, lowered=0) if peer.lowered <= self._accepted else peer

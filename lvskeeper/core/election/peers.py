@@ -110,6 +110,11 @@ class PeerConditions:
         problem = answer.problem or problem or _why_not(peers[best.source], answer, own)
         return Doubt(key, answer.name, problem, services, best.lowered)
 
+    def greatest_loss(self, keys: Iterable[InstanceKey], now: float) -> int | None:
+        """Return the most priority that a peer of *keys* has lost; ``None`` without answers."""
+        answers = (found for key in keys for found in self._inquiry.answers(key, now).values())
+        return max((found.condition.lowered for found in answers), default=None)
+
     def successors(
         self, keys: Iterable[InstanceKey], since: float, now: float
     ) -> list[InstanceKey]:

@@ -75,6 +75,8 @@ class Order(Struct, frozen=True):
     """Whether no peer has answered the question whether it is ready."""
     lowered: int = 0
     """The priority that the peer had lost, if the order was forced. Older versions ignore it."""
+    known_loss: int | None = None
+    """The same for any order, so that a later failure is recognised after a restart."""
 
     def view(self, now: float) -> HandoverView:
         """Return it for operators."""

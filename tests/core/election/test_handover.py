@@ -21,6 +21,11 @@ def test_a_later_failure_of_the_peer_counts_beside_an_equal_one_here():
     assert stays_away(Terms(), (100, 0), (80, 20), (100, 0)) == [True, False, True]
 
 
+def test_it_also_counts_if_this_daemon_starts_after_it():
+    assert stays_away(Terms(known_loss=0), (80, 20)) == [False]
+    assert stays_away(Terms(known_loss=20), (80, 20)) == [True]
+
+
 def test_it_also_counts_for_a_member_of_a_group_whose_priority_stays():
     assert stays_away(Terms(), (100, 0), (100, 20)) == [True, False]
 

@@ -74,7 +74,7 @@ class HandoverOrders:
         with self._driver.turn():
             self._driver.election.set_orders(
                 {
-                    key: Terms(order.unchecked, order.lowered)
+                    key: Terms(order.unchecked, order.lowered, order.known_loss)
                     for key, order in orders.items()
                     if order
                 }
@@ -132,7 +132,9 @@ class HandoverOrders:
         names = [self._driver.runtimes[key].name for key in keys]
         unchecked = not all(doubt.peer for doubt in doubts)
         lowered = max((doubt.lowered for doubt in doubts), default=0)
-        order = Order(self._loop.time(), by, escape_controls(request.reason), unchecked, lowered)
+        now, reason = self._loop.time(), escape_controls(request.reason)
+        known_loss = self._driver.election.peers.greatest_loss(keys, now)
+        order = Order(now, by, reason, unchecked, lowered, known_loss)
         if request.instances:
             self._orders.update(dict.fromkeys(names, order))
         else:
