@@ -16,7 +16,7 @@ from lvskeeper.lab.vm.kernels import ipvs_is_here, lab_kernel
 
 # Let their assertions show the compared values, as assertions in tests do
 pytest.register_assert_rewrite("support")
-pytest_plugins = ["lanes", "tiers", "support.steady_clock"]
+pytest_plugins = ["lanes", "tiers", "support.crashes", "support.steady_clock"]
 
 open_checkout()
 # A login may usually open 1,024 files, and some tests need more

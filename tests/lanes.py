@@ -25,6 +25,7 @@ from typing import Final, NoReturn, final
 import pytest
 from _pytest.runner import runtestprotocol
 from _pytest.unraisableexception import collect_unraisable
+from support.crashes import CRASHED
 from support.isolation import isolate_files, isolate_network_and_processes
 from support.privileges import why_no_namespaces
 from support.stalls import Stalls
@@ -146,7 +147,7 @@ class Lanes:
                 lane.left.clear()
         else:
             failure = next((report for report in reports if report.failed), None)
-            if failure and self._may_be_stall(item, lane):
+            if failure and CRASHED not in failure.longreprtext and self._may_be_stall(item, lane):
                 self.doubtful[item], reports = failure, []
         if reports:
             hook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)

@@ -11,8 +11,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final, Literal, Self, final
+from typing import Any, ClassVar, Final, Literal, Self, final
 
+from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import Namespace
 
 START_TIMEOUT: Final = 180.0
@@ -20,6 +21,7 @@ START_TIMEOUT: Final = 180.0
 
 STOP_TIMEOUT: Final = 60.0
 EVENT_TIMEOUT: Final = 60.0
+_CRASH: Final = f"exit status {ExitStatus.INTERNAL.value}"
 
 
 @final
@@ -45,6 +47,9 @@ class LoggedEvent:
 @final
 class Daemon:
     """Starts, reloads, kills and stops a daemon. As a context manager it ends the daemon."""
+
+    crashed: ClassVar[list["Daemon"]] = []
+    """The daemons of which a process has ended with an unhandled exception."""
 
     def __init__(self, namespace: Namespace, file: Path, run_dir: Path) -> None:
         self.namespace: Final = namespace
@@ -228,6 +233,8 @@ class Daemon:
                 with self._changed:
                     self._noise.append(line)
                 continue
+            if event.name == "role_died" and event.has({"status": _CRASH}):
+                self.crashed.append(self)
             with self._changed:
                 self._logged.append(event)
                 self._changed.notify_all()
