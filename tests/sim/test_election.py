@@ -138,6 +138,29 @@ def test_a_director_without_a_source_address_can_publish_its_condition():
     assert play(Setup(), "handover@a link_down@b").served[-1][1] == "a"
 
 
+def test_a_reload_that_lowers_the_master_ends_a_wait_although_both_have_a_failure():
+    async def work(site):
+        await site.start()
+        await site.run(20, "stop@a", "program_dies")
+        site.machines[1].update(setup=Setup((150, 70), waits=True))
+        await site.run(10, "restart@a")
+        return [machine.name for machine in site.holders]
+
+    assert simulate(Setup(waits=True), work) == ["a"]
+
+
+def test_a_handover_waits_until_a_peer_that_has_just_started_has_the_orders():
+    async def work(site):
+        await site.start()
+        order = site.loop.create_task(site.take("handover@a"))
+        await site.run(3)
+        assert not order.done()
+        site.machines[1].update(setup=Setup())
+        return await order
+
+    assert simulate(Setup(waits=True), work) is True
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])
