@@ -161,6 +161,11 @@ def test_a_handover_waits_until_a_peer_that_has_just_started_has_the_orders():
     assert simulate(Setup(waits=True), work) is True
 
 
+def test_a_stop_resigns_for_a_whole_group_although_one_member_gets_no_answer():
+    setup = Setup((100, 100), "impaired", "nopreempt", layout="group")
+    assert play(setup, "deaf_back@a stop@a").outage < 1
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])

@@ -300,6 +300,13 @@ class Election:
         criterion = Criterion.HANDED_OVER if seat.handover else Criterion.PROOF
         return seat.wait or f"it {criterion.value}"
 
+    def successors(
+        self, keys: Iterable[InstanceKey], since: float, now: float
+    ) -> list[InstanceKey]:
+        """Return the *keys* that a peer could take over; a sync group moves only as a whole."""
+        ready = dict.fromkeys(self.peers.successors(keys, since, now))
+        return [key for key in ready if all(other.key in ready for other in self._router.unit(key))]
+
     def doubts(self, keys: Iterable[InstanceKey], since: float, now: float) -> list[Doubt]:
         """Return what speaks against a handover of *keys*; call :meth:`review` first."""
         found = []

@@ -45,7 +45,7 @@ class Inquiry:
     async def successors(self, keys: Collection[InstanceKey], seconds: float) -> list[InstanceKey]:
         """Return those *keys* that a peer could take over."""
         since = await self._query(keys, seconds)
-        return self._election.peers.successors(self._present(keys), since, self._loop.time())
+        return self._election.successors(self._present(keys), since, self._loop.time())
 
     async def doubts(self, keys: Collection[InstanceKey]) -> list[Doubt]:
         """Return what speaks against a handover of *keys*.
