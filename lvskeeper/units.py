@@ -36,6 +36,11 @@ def parse_address(text: str) -> Address:
     return Address(ip_address(text).packed)
 
 
+def address_text(address: Address) -> str:
+    """Return the text of *address*, or an empty string for ``NO_ADDRESS``."""
+    return format_address(address) if address != NO_ADDRESS else ""
+
+
 def format_address(address: Address) -> str:
     """Return the usual text of *address*; the inverse of :func:`parse_address`."""
     match len(address):

@@ -7,7 +7,8 @@ import pytest
 from support.vrrp_lan import OWN, THEIRS
 from support.vrrp_site import VIP, instance, site
 
-from lvskeeper.daemon.router.role import BEAT_INTERVAL, RECHECK_DELAY
+from lvskeeper.daemon.router.fitness.ipvs_process import RECHECK_DELAY
+from lvskeeper.daemon.router.role import BEAT_INTERVAL
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 

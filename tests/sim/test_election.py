@@ -53,7 +53,7 @@ def test_the_manual_names_each_limit():
 @pytest.mark.parametrize("finding", FINDINGS)
 def test_a_recording_replays_the_order(finding):
     running = (it.daemon for it in play(*FINDINGS[finding]).site.machines if it.daemon)
-    segments = [segment for it in running for segment in it.driver.core.tape.segments()]
+    segments = [segment for it in running for segment in it.core.tape.segments()]
     assert any(segment.changes for segment in segments)
     assert [found for it in segments if (found := differences(it, replay(it)))] == []
 
@@ -66,10 +66,8 @@ def test_a_healthy_pair_accepts_a_handover(weight):
 def test_a_pair_sends_no_question_while_all_is_well():
     async def work(site):
         await site.start()
-        drivers = [machine.daemon.driver for machine in site.machines]
-        return [
-            driver.core.instances[key].standing for driver in drivers for key in driver.runtimes
-        ]
+        cores = [machine.daemon.core for machine in site.machines]
+        return [instance.standing for core in cores for instance in core.instances.values()]
 
     assert simulate(Setup(), work) == [None, None]
 

@@ -336,7 +336,7 @@ def test_random_schedules_end_with_one_master_that_has_its_links(size):
             for _ in range(chooser.randint(1, 4)):
                 steps.append(disturbance(chooser, site))
                 await site.run(chooser.choice([0.1, 0.7, 1.9, 4.0]), steps[-1])
-            watches = (it.daemon.driver.election.watch for it in site.machines if it.daemon)
+            watches = (it.daemon.watch for it in site.machines if it.daemon)
             now = site.loop.time()
             young = any(link.is_young(now) for it in watches for link in it.links.values())
             await site.run(SETTLED + YOUNG_TIMEOUT * young)

@@ -4,6 +4,7 @@ Nothing is sent or asked; results and adverts are given, and the clock is a numb
 """
 
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
@@ -16,7 +17,6 @@ from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.daemon.compile.director import compile_director
@@ -26,10 +26,10 @@ from lvskeeper.daemon.director.base.desired_ipvs import make_pool
 from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.director.snapshot import view_director
-from lvskeeper.daemon.router.driver import DriverCallbacks, VrrpDriver
-from lvskeeper.daemon.router.events import event_of
-from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.router.snapshot import view_router
+from lvskeeper.daemon.router.base.component import Shared
+from lvskeeper.daemon.router.reports.effect_log import EffectLog
+from lvskeeper.daemon.router.snapshot import RouterSnapshots
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.event_ring import EventRing, ForwardedEvent
 from lvskeeper.observe.logs.render import LEVEL_NAMES, event_fields
@@ -90,26 +90,6 @@ local_address_group pool {
 """
 
 
-class NullCallbacks(DriverCallbacks):
-    """Asked for nothing that leaves this process."""
-
-    def hold(self, runtime: InstanceRuntime) -> None: ...
-
-    def release(self, runtime: InstanceRuntime) -> None: ...
-
-    def on_state(self, runtime: InstanceRuntime, change: fx.StateChanged) -> None: ...
-
-    def on_group(self, change: fx.GroupChanged) -> None: ...
-
-    def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None: ...
-
-    def on_other_addresses(self, runtime) -> None: ...
-
-    def on_other_vrid(self, wire, packet) -> None: ...
-
-    def on_tick(self, now: float) -> None: ...
-
-
 @dataclass
 class Incident:
     """Has to be made in a running loop, which it does not use."""
@@ -134,16 +114,14 @@ class Incident:
             virtual.pool.start()
         self.tally = ProbeTally()
         self.announcer = DirectorNotifier(self.report, lambda _mail: None)
-        self.driver = VrrpDriver(self.report, NullCallbacks(), away=lambda: 0.0)
-        router = compile_router(loaded.config)
-        configs = router.instances if router else ()
+        self.shared = Shared(self.report, print, Path("/run"))
+        self.instances, self.log = self.shared.instances, EffectLog(self.shared)
+        router = compile_router(loaded.config) or RouterSpec()
         self.source = parse_address("192.0.2.2")
-        self.driver.runtimes = {config.spec.key: InstanceRuntime(config) for config in configs}
-        specs = [runtime.config.spec for runtime in self.driver.runtimes.values()]
-        self.driver._core = Router(specs, [g.spec for g in router.groups] if router else ())
-        self.driver.election.follow(self.driver.core, {})
-        self.apply(self.driver.core.on_all(ev.SourceChanged(self.source), self.now))
-        self.apply(self.driver.core.start(self.now))
+        self.instances.create(router.instances, [group.spec for group in router.groups], {}, {})
+        self.shared.election.follow(self.instances.core, {})
+        self.apply(self.instances.core.on_all(ev.SourceChanged(self.source), self.now))
+        self.apply(self.instances.core.start(self.now))
 
     def report(self, event: Event) -> None:
         """Note an event with its time, as the diary of the daemon does."""
@@ -155,53 +133,55 @@ class Incident:
     def apply(self, effects: list[fx.Effect]) -> None:
         for effect in effects:
             if not isinstance(effect, fx.GroupChanged):
-                runtime = self.driver.runtimes[effect.key]
-                event = event_of(effect, runtime, self.driver.state(effect.key), self.now)
+                runtime = self.instances.runtimes[effect.key]
+                runtime.on_effect(effect)
+                event = self.log.event_of(runtime, effect, self.now)
                 if event is not None:
                     self.report(event)
             match effect:
-                case fx.StateChanged(key):
-                    self.driver.runtimes[key].transition(effect)
-                    self.driver.election.on_effect(effect, self.now)
+                case fx.StateChanged():
+                    self.shared.election.on_effect(effect, self.now)
                 case fx.Announce(key, occasion):
-                    runtime = self.driver.runtimes[key]
-                    announce = runtime.config.spec.announce
-                    self.driver.planner.announce(key, announce, runtime.places, occasion, self.now)
+                    self.shared.announcer.plan(key, occasion, self.now)
                 case fx.SendAdvert(key):
-                    self.driver.runtimes[key].counters.sent += 1
+                    self.instances.runtimes[key].counters.sent += 1
                 case _:
                     pass
 
     def wait(self, seconds: float) -> None:
         """Let time pass; timers fire when they are due."""
         end = self.now + seconds
-        core = self.driver.core
+        core = self.instances.core
         while (due := core.deadline()) <= end:
             self.now = max(self.now, due)
             effects = core.on_timer(self.now)
             self.apply(effects)
             if any(isinstance(effect, fx.RecheckTimer) for effect in effects):
                 self.apply(core.on_timer(self.now))
-        self.driver.planner.on_timer(end)
+        self.shared.announcer._planner.on_timer(end)  # without sending
         self.now = end
 
     def receive(self, priority: int, source: str = "192.0.2.3", name: str = "one") -> None:
         """Receive an advert for an instance."""
-        runtime = next(runtime for runtime in self.driver.runtimes.values() if runtime.name == name)
+        runtime = next(
+            runtime for runtime in self.instances.runtimes.values() if runtime.name == name
+        )
         address = parse_address(source)
         advert = Advert(3, runtime.key.vrid, priority, 1.0, runtime.config.spec.addresses)
         runtime.counters.received += 1
-        self.apply(self.driver.core.on_advert(runtime.key, advert, address, self.now))
+        self.apply(self.instances.core.on_advert(runtime.key, advert, address, self.now))
 
     def script(self, name: str, *, well: bool) -> None:
         """Have the result of a tracked script."""
         track = TrackId(TrackKind.SCRIPT, name)
-        self.apply(self.driver.core.on_status(track, Status(well), self.now))
+        self.apply(self.instances.core.on_status(track, Status(well), self.now))
 
     def happen(self, event: ev.Event, name: str = "one") -> None:
         """Let something happen to an instance."""
-        key = next(runtime.key for runtime in self.driver.runtimes.values() if runtime.name == name)
-        self.apply(self.driver.core.on(key, event, self.now))
+        key = next(
+            runtime.key for runtime in self.instances.runtimes.values() if runtime.name == name
+        )
+        self.apply(self.instances.core.on(key, event, self.now))
 
     def probe(self, server: str, phase: Phase, detail: str = "", took: float = 0.004) -> None:
         """Have a probe of each check of a real server that starts and ends now."""
@@ -233,7 +213,8 @@ class Incident:
             file="/etc/lvskeeper/lvskeeper.conf", generation=2, applied_age=age, unconfirmed=None,
             last_reload="", roles=roles, host="lb1",
         )  # fmt: skip
-        made = Snapshot(daemon, director, view_router(self.driver, self.now), self.problems)
+        router = RouterSnapshots(self.shared, ()).view(self.now)
+        made = Snapshot(daemon, director, router, self.problems)
         made = with_kernel(made, self.kernel(made))
         # As it comes out of the socket
         return msgspec.json.decode(msgspec.json.encode(made), type=Snapshot)

@@ -4,7 +4,7 @@ The router process uses it like this::
 
     election.on_effect(effect, now)                    # for each report of the state machines
     apply(election.on_timer(now))                      # election.wake_at is reached
-    apply(election.on_due(key, now, answered=...))     # a take-over is due
+    apply(election.on_due(key, now))                   # a take-over is due
     apply(election.on_message(key, message, source, now))
 
 The instances compare the conditions themselves (:mod:`~lvskeeper.core.vrrp.machine.precedence`),
@@ -12,6 +12,7 @@ so that a recording has all that a decision depends on.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
@@ -58,9 +59,16 @@ class _Seat:
         self.peers: set[Address] = set()
         """Routers that have shown excluded addresses of this instance."""
         self.stranger_queried = -inf
+        self.is_answered = False
+        """Whether a machine has answered the last :class:`~.effects.ProbeAddress`."""
         self.fall: Final = Fall()
         self.basis: tuple[Verdict, Address] | None = None
         """The verdict and the source at its last review."""
+
+    def take_answer(self) -> bool:
+        """Return whether the last probe had an answer, and forget that."""
+        answered, self.is_answered = self.is_answered, False
+        return answered
 
 
 @final
@@ -70,11 +78,15 @@ class Election:
     def __init__(self, name: str, sender: bytes) -> None:
         self._name: Final = name
         self._router = Router(())
-        self.inquiry: Final = Inquiry(sender)
-        self.peers: Final = PeerConditions(self.inquiry)
-        self.mute: Final[set[InstanceKey]] = set()
-        """The instances whose last advert could not be sent to any destination."""
+        self.sender: Final = sender
+        self._inquiry: Final = Inquiry(sender)
+        self._peers: Final = PeerConditions(self._inquiry)
+        self._mute: Final[set[InstanceKey]] = set()
+        self._problems: Final[dict[str, str]] = {}
+        """Why this director is not ready, by the parts that say so."""
         self._facts = Facts()
+        self._watch: links.LinkWatch | None = None
+        """The evidence of ``watch_links``, if the file has the keyword."""
         self._seats: dict[InstanceKey, _Seat] = {}
         self._own: dict[InstanceKey, Condition] = {}
         self._changed: set[InstanceKey] = set()
@@ -88,9 +100,9 @@ class Election:
         self._services_queried = -inf
 
     @property
-    def watch(self) -> "links.LinkWatch | None":
-        """The evidence of ``watch_links``, if the file has the keyword."""
-        return self.peers.watch
+    def mute(self) -> AbstractSet[InstanceKey]:
+        """The instances whose last advert could not be sent to any destination; a live view."""
+        return self._mute
 
     # -- inputs that only change conditions
 
@@ -103,17 +115,43 @@ class Election:
         self._own = {key: own for key, own in self._own.items() if key in self._seats}
         self._active.intersection_update(self._seats)
         self._fallen.clear()
-        self.mute.intersection_update(self._seats)
+        self._mute.intersection_update(self._seats)
         self._changed, self._is_published = set(self._seats), False
 
     def follow_links(self, watch: "links.LinkWatch | None") -> None:
         """Use the evidence of *watch* from now on."""
-        self.peers.watch, self._changed, self._is_published = watch, set(self._seats), False
+        self._watch = watch
+        self._peers.follow_links(watch)
+        self._changed, self._is_published = set(self._seats), False
 
-    def on_facts(self, facts: Facts) -> None:
-        """Note what the machine and the IPVS process say."""
+    def set_problem(self, part: str, problem: str) -> None:
+        """Note why this director should not replace a master that works; empty if it may.
+
+        Each *part* of the daemon has its own *problem*, such as "its disk is full". It lasts until
+        that part withdraws it, but it never keeps this director behind a master that has failed.
+        """
+        self._problems[part] = problem
+        self._set_facts(self._facts._replace(problems=tuple(filter(None, self._problems.values()))))
+
+    def set_conntrack_full(self, *, is_full: bool) -> None:
+        """Note whether the conntrack table is nearly full."""
+        self._set_facts(self._facts._replace(conntrack_full=is_full))
+
+    def set_lacking(self, *, connections: bool, orders_at: float | None) -> None:
+        """Note what this director lacks of the master's state; see :class:`Facts`."""
+        self._set_facts(self._facts._replace(lacks_connections=connections, orders_at=orders_at))
+
+    def _set_facts(self, facts: Facts) -> None:
         if facts != self._facts:
             self._facts, self._changed = facts, set(self._seats)
+
+    def set_mute(self, key: InstanceKey, *, is_mute: bool) -> None:
+        """Note whether the last advert of *key* could not be sent to any destination."""
+        _set_membership(self._mute, key, is_member=is_mute and key in self._seats)
+
+    def on_probe_answer(self, key: InstanceKey) -> None:
+        """Note that a machine has answered the last :class:`~.effects.ProbeAddress` of *key*."""
+        self._seats[key].is_answered = True
 
     def on_tracking(self) -> None:
         """Note new results of tracking and new sources; the machines may report neither."""
@@ -169,9 +207,9 @@ class Election:
 
     def on_beat(self, now: float) -> "list[out.Effect | links.Effect]":
         """Test the links, and send the heartbeats."""
-        if (watch := self.watch) is None:
+        if (watch := self._watch) is None:
             return []
-        mute = [key for key in self.mute if self._router.instances[key].state is State.MASTER]
+        mute = [key for key in self._mute if self._router.instances[key].state is State.MASTER]
         effects: list[out.Effect | links.Effect] = [*watch.test(self._router, set(mute), now)]
         self._is_published = self._is_published and not watch.changed
         self._changed |= watch.changed
@@ -185,7 +223,7 @@ class Election:
         self, adverts: Collection[tuple[InstanceKey, int, Address]], now: float
     ) -> "list[links.Effect]":
         """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
-        if (watch := self.watch) is None:
+        if (watch := self._watch) is None:
             return []
         instances = self._router.instances
         masters = {
@@ -193,41 +231,42 @@ class Election:
             for key, _, _ in adverts
             if key in instances and instances[key].state is State.MASTER
         }
-        return [*watch.on_sent(adverts, masters, self.mute, now)]
+        return [*watch.on_sent(adverts, masters, self._mute, now)]
 
     def on_last_beat(self, now: float) -> "list[links.Effect]":
         """Return the heartbeats of a director whose instances have stopped."""
-        return [*self.watch.report(self._own, now)] if self.watch else []
+        return [*self._watch.report(self._own, now)] if self._watch else []
 
     def on_advert(self, key: InstanceKey, priority: int) -> list[out.Effect]:
         """Handle an advert for an instance that cannot send its own, before the instance does."""
-        if priority and key in self.mute and self._router.instances[key].state is State.MASTER:
+        if priority and key in self._mute and self._router.instances[key].state is State.MASTER:
             # The other master gets no adverts from here and will never yield, so this one must.
             return [Apply(key, ev.Faulted(MUTE))]
         return []
 
-    def on_due(self, key: InstanceKey, now: float, *, answered: bool = False) -> list[out.Effect]:
-        """Delay the take-over of *key* if necessary; call :meth:`review` first.
-
-        *answered* says whether a machine has answered the last :class:`~.effects.ProbeAddress`.
-        """
+    def on_due(self, key: InstanceKey, now: float) -> list[out.Effect]:
+        """Delay the take-over of *key* if necessary; call :meth:`review` first."""
         instance, seat = self._router.instances[key], self._seats[key]
+        answered = seat.take_answer()
         if instance.state is not State.BACKUP or instance.installing or instance.deadline() > now:
             return []
-        found = self.watch.postpone(instance, now) if self.watch else None
+        found = self._watch.postpone(instance, now) if self._watch else None
         before, links = seat.waiting.delayed_for(now), Delay(*found) if found else None
         delay = seat.waiting.delay(instance, self._facts, now, links=links, answered=answered)
         if delay is None:
             return []
         effects: list[out.Effect] = [Apply(key, ev.Postponed(delay.until))]
-        effects += [out.Waits(key, delay.reason)] * (delay.reason not in {"", before})
-        return effects + [out.ProbeAddress(key)] * delay.probes
+        if delay.reason not in {"", before}:
+            effects.append(out.Waits(key, delay.reason))
+        if delay.probes:
+            effects.append(out.ProbeAddress(key))
+        return effects
 
     def on_message(
         self, key: InstanceKey, message: wire.PeerMessage, source: Address, now: float
     ) -> list[out.Effect]:
         """Handle a question or an answer; ignore what cannot be read."""
-        if message.sender == self.inquiry.sender or key not in self._seats:
+        if message.sender == self.sender or key not in self._seats:
             return []
         try:
             if message.kind == wire.QUESTION:
@@ -236,12 +275,12 @@ class Election:
             answer = msgspec.msgpack.decode(message.content, type=Answer)
         except msgspec.DecodeError:
             return []
-        if self.inquiry.on_answer(key, source, answer, now):
+        if self._inquiry.on_answer(key, source, answer, now):
             seat = self._seats[key]
             if not seat.excluded.isdisjoint(answer.excluded):
                 seat.peers.add(source)
-            if self.watch is not None:
-                self.watch.on_peer_answer(key, now)
+            if self._watch is not None:
+                self._watch.on_peer_answer(key, now)
             self._changed |= self._active if answer.services else {key}
         return []
 
@@ -249,33 +288,56 @@ class Election:
         self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
     ) -> list[out.Effect]:
         effects = self.review(now)
-        self.inquiry.on_question(key, message, question, now)
+        self._inquiry.on_question(key, message, question, now)
         if question.with_services:
             return [*effects, out.NeedServices()]
-        return [*effects, *self.inquiry.answer(key, self._answer(key), now, message.sender)]
+        return [*effects, *self._inquiry.answer(key, self._answer(key), now, message.sender)]
 
     def on_services(self, names: Collection[str], problem: str, now: float) -> list[out.Effect]:
         """Handle what the IPVS process serves, and why it may lose connections."""
-        self.peers.served = Served(names, problem, now)
+        self._peers.on_served(Served(names, problem, now))
         self._changed |= self._active
         effects = self.review(now)
-        answers = {key: self._answer(key) for key in self.inquiry.waiting if key in self._seats}
-        return [*effects, *self.inquiry.answer_fully(answers, Services.of(names, problem))]
+        answers = {key: self._answer(key) for key in self._inquiry.waiting if key in self._seats}
+        return [*effects, *self._inquiry.answer_fully(answers, Services.of(names, problem))]
 
     def on_stranger(self, key: InstanceKey, source: Address, now: float) -> list[out.Effect]:
         """Ask whether a master with other addresses has the same excluded ones."""
-        seat, has_answered = self._seats[key], source in self.inquiry.answers(key, now)
+        seat, has_answered = self._seats[key], source in self._inquiry.answers(key, now)
         pause = STRANGER_INTERVAL if has_answered else QUESTION_INTERVAL / 2
         if not seat.excluded or now < seat.stranger_queried + pause:
             return []
         seat.stranger_queried = now
-        return [*self.inquiry.query([key], now)]
+        return [*self._inquiry.query([key], now)]
 
     def query(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
         """Ask the peers for their conditions, for a command or a stop."""
-        return [*self.inquiry.query(keys, now, old_too=keys)]
+        return [*self._inquiry.query(keys, now, old_too=keys)]
+
+    def query_services(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
+        """Ask the peers and this director what they serve, for a command."""
+        return [*self._inquiry.query_services(keys, now)]
 
     # -- what others ask
+
+    def is_handed_over(self, key: InstanceKey) -> bool:
+        """Return whether the instance *key* has an operator's order."""
+        return key in self._seats and self._seats[key].handover is not None
+
+    def unanswered(
+        self, keys: Iterable[InstanceKey], since: float, now: float
+    ) -> list[InstanceKey]:
+        """Return the *keys* for which no peer has answered after *since*."""
+        return [key for key in keys if not self._peers.answers(key, since, now)]
+
+    def have_services(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
+        """Return whether this director and the peers of *keys* have said what they serve."""
+        return self._peers.have_services(keys, since, now)
+
+    def greatest_loss(self, keys: Iterable[InstanceKey], now: float) -> int | None:
+        """Return the most priority that a peer of *keys* has lost; ``None`` without answers."""
+        answers = (found for key in keys for found in self._inquiry.answers(key, now).values())
+        return max((found.condition.lowered for found in answers), default=None)
 
     def known_peers(self, key: InstanceKey) -> Collection[Address]:
         """Return the routers that belong to the pair, whatever addresses their adverts list."""
@@ -283,8 +345,8 @@ class Election:
 
     def defends(self, key: InstanceKey) -> bool:
         """Return False if another machine may be right to claim the addresses of *key*."""
-        evidence = self.watch.evidence.get(key) if self.watch else None
-        return key not in self.mute or bool(evidence and evidence.copies(mute=True))
+        evidence = self._watch.evidence.get(key) if self._watch else None
+        return key not in self._mute or bool(evidence and evidence.copies(mute=True))
 
     def up_since(self, key: InstanceKey) -> float | None:
         """Return when the instance *key* left INIT or FAULT."""
@@ -300,11 +362,15 @@ class Election:
         criterion = Criterion.HANDED_OVER if seat.handover else Criterion.PROOF
         return seat.wait or f"it {criterion.value}"
 
+    def has_successor(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
+        """Return whether a peer could take over any of *keys*, by its answer after *since*."""
+        return bool(self._peers.successors(keys, since, now))
+
     def successors(
         self, keys: Iterable[InstanceKey], since: float, now: float
     ) -> list[InstanceKey]:
         """Return the *keys* that a peer could take over; a sync group moves only as a whole."""
-        ready = dict.fromkeys(self.peers.successors(keys, since, now))
+        ready = dict.fromkeys(self._peers.successors(keys, since, now))
         return [key for key in ready if all(other.key in ready for other in self._router.unit(key))]
 
     def doubts(self, keys: Iterable[InstanceKey], since: float, now: float) -> list[Doubt]:
@@ -314,7 +380,7 @@ class Election:
             # What its priority has fallen by as master no longer counts once it is backup.
             health, instance = Health.of(self._router.unit(key)), self._router.instances[key]
             own = replace(self._own[key], lowered=health.lowered)
-            found.append(self.peers.doubt(instance, own, health.failures, since, now))
+            found.append(self._peers.doubt(instance, own, health.failures, since, now))
         return [*filter(None, found)]
 
     # -- conditions
@@ -338,12 +404,12 @@ class Election:
 
     def _review_unit(self, members: tuple[Instance, ...], now: float) -> Iterator[out.Effect]:
         health, first = Health.of(members), members[0]
-        evidence = self.watch.evidence.get(first.key) if self.watch else None
+        evidence = self._watch.evidence.get(first.key) if self._watch else None
         waits = [self._seats[member.key].waiting.reason(self._facts, now) for member in members]
         wait = next(filter(None, waits), "") or (evidence.findings.wait if evidence else "")
         order = self._seats[first.key].handover
         fallen = self._seats[first.key].fall.of(first, now)
-        (self._fallen.add if fallen else self._fallen.discard)(first.key)
+        _set_membership(self._fallen, first.key, is_member=bool(fallen))
         shared = Condition(
             master=first.state is State.MASTER,
             able=health.able and first.key not in self._stopped,
@@ -366,15 +432,15 @@ class Election:
             seat.basis = member.verdict, member.source
             if is_new:
                 self._is_published = False
-                if self.inquiry.is_followed(key, now):
-                    yield from self.inquiry.answer(key, self._answer(key), now)
+                if self._inquiry.is_followed(key, now):
+                    yield from self._inquiry.answer(key, self._answer(key), now)
             is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
             asks = own.able and (is_low or (own.waits and bool(wait)))
-            (self._active.add if asks else self._active.discard)(key)
+            _set_membership(self._active, key, is_member=asks)
             standing = None
             if asks or evidence is not None:
-                peers = self.peers.compared(member, own, seat.handover, now)
-                standing = Standing(own, peers, lost * (member is first))
+                peers = self._peers.compared(member, own, seat.handover, now)
+                standing = Standing(own, peers, lost if member is first else "")
             if standing != member.standing:
                 yield Apply(key, ev.Compared(standing))
 
@@ -391,16 +457,16 @@ class Election:
 
     def _poll(self, keys: Collection[InstanceKey], now: float) -> Iterator[out.Effect]:
         kept = {key for key in keys if self._own[key].is_kept_back}
-        yield from self.inquiry.query(sorted(keys), now, old_too=kept)
+        yield from self._inquiry.query(sorted(keys), now, old_too=kept)
         returning = [
             key
             for key in sorted(kept)
             if (own := self._own[key]).handed_over and own.master and not own.leaving
-            if any(not last.answer.problem for last in self.inquiry.answers(key, now).values())
+            if any(not last.answer.problem for last in self._inquiry.answers(key, now).values())
         ]
         if returning and now - self._services_queried >= 0.9 * SERVICES_INTERVAL:
             self._services_queried = now
-            yield from self.inquiry.query_services(returning, now)
+            yield from self._inquiry.query_services(returning, now)
 
     def _answer(self, key: InstanceKey) -> Answer:
         instance, seat, own = self._router.instances[key], self._seats[key], self._own[key]
@@ -417,3 +483,10 @@ class Election:
             failures=readiness.shortened(seat.failures),
             excluded=tuple(sorted(seat.excluded))[: readiness.MAX_EXCLUDED],
         )
+
+
+def _set_membership(keys: set[InstanceKey], key: InstanceKey, *, is_member: bool) -> None:
+    if is_member:
+        keys.add(key)
+    else:
+        keys.discard(key)

@@ -26,8 +26,8 @@ class Facts(NamedTuple):
     """What the machine and the IPVS process say of this director."""
 
     conntrack_full: bool = False
-    shortage: str = ""
-    """The resource that its checks lack."""
+    problems: tuple[str, ...] = ()
+    """Further reasons not to replace a master that works, as clauses such as :data:`FULL`."""
     lacks_connections: bool = False
     orders_at: float | None = inf
     """When it last compared the operators' orders with its peers; infinite if it needs none."""
@@ -37,14 +37,13 @@ class Facts(NamedTuple):
         """Why it should not replace a master that works, however long that takes."""
         if self.conntrack_full:
             return FULL
-        return self.shortage and f"its checks cannot run: {self.shortage}"
+        return self.problems[0] if self.problems else ""
 
     def lacking(self, recovered_at: float) -> str:
         """Return what it lacks of the master; orders may have been given during a fault."""
         has_orders = self.orders_at is not None and self.orders_at >= recovered_at
-        return " and ".join(
-            ["connections"] * self.lacks_connections + ["orders"] * (not has_orders)
-        )
+        lacks = {"connections": self.lacks_connections, "orders": not has_orders}
+        return " and ".join(what for what, is_lacking in lacks.items() if is_lacking)
 
 
 @final

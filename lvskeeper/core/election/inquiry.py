@@ -48,7 +48,7 @@ class Inquiry:
     """The questions and answers of one director; *sender* is its random number."""
 
     def __init__(self, sender: bytes) -> None:
-        self.sender: Final = sender
+        self._sender: Final = sender
         self.services: Final[dict[Address, tuple[Services, float]]] = {}
         """What each peer serves, and when it said so."""
         self._serials: Final = count(int.from_bytes(sender) % 2**30)
@@ -175,7 +175,7 @@ class Inquiry:
         self, key: InstanceKey, kind: int, content: Question | Answer, *, unsummed: bool
     ) -> SendMessage:
         data = msgspec.msgpack.encode(content)
-        return SendMessage(key, wire.PeerMessage(kind, self.sender, data, unsummed=unsummed))
+        return SendMessage(key, wire.PeerMessage(kind, self._sender, data, unsummed=unsummed))
 
 
 def _inferred(answer: Answer, source: Address) -> Condition:

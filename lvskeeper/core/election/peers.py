@@ -48,8 +48,16 @@ class PeerConditions:
 
     def __init__(self, inquiry: Inquiry) -> None:
         self._inquiry: Final = inquiry
-        self.watch: LinkWatch | None = None
-        self.served = Served()
+        self._watch: LinkWatch | None = None
+        self._served = Served()
+
+    def follow_links(self, watch: "LinkWatch | None") -> None:
+        """Use the heartbeats of *watch* from now on."""
+        self._watch = watch
+
+    def on_served(self, served: Served) -> None:
+        """Note what this director serves."""
+        self._served = served
 
     def published(self, key: InstanceKey, own: Condition, now: float) -> dict[Address, Condition]:
         """Return the conditions by their sources. Links count only by heartbeats."""
@@ -57,9 +65,9 @@ class PeerConditions:
             source: replace(found.condition, source=source, reach=own.reach, proof=own.proof)
             for source, found in self._inquiry.answers(key, now).items()
         }
-        if self.watch is None or key not in self.watch.evidence:
+        if self._watch is None or key not in self._watch.evidence:
             return answers
-        return answers | {peer.source: peer for peer in self.watch.conditions(key, answers, now)}
+        return answers | {peer.source: peer for peer in self._watch.conditions(key, answers, now)}
 
     def compared(
         self, instance: Instance, own: Condition, order: Handover | None, now: float
@@ -88,7 +96,7 @@ class PeerConditions:
         own *failures* excuse only the same ones there.
         """
         key, own = instance.key, replace(own, impaired=False, leaving=False, handed_over=True)
-        answers, published = self._answers(key, since, now), self.published(key, own, now)
+        answers, published = self.answers(key, since, now), self.published(key, own, now)
         peers = {
             source: replace(
                 found.condition,
@@ -110,11 +118,6 @@ class PeerConditions:
         problem = answer.problem or problem or _why_not(peers[best.source], answer, own)
         return Doubt(key, answer.name, problem, services, best.lowered)
 
-    def greatest_loss(self, keys: Iterable[InstanceKey], now: float) -> int | None:
-        """Return the most priority that a peer of *keys* has lost; ``None`` without answers."""
-        answers = (found for key in keys for found in self._inquiry.answers(key, now).values())
-        return max((found.condition.lowered for found in answers), default=None)
-
     def successors(
         self, keys: Iterable[InstanceKey], since: float, now: float
     ) -> list[InstanceKey]:
@@ -122,24 +125,19 @@ class PeerConditions:
         return [
             key
             for key in keys
-            if successor(found.condition for found in self._answers(key, since, now).values())
+            if successor(found.condition for found in self.answers(key, since, now).values())
         ]
-
-    def unanswered(
-        self, keys: Iterable[InstanceKey], since: float, now: float
-    ) -> list[InstanceKey]:
-        """Return those *keys* for which no peer has answered after *since*."""
-        return [key for key in keys if not self._answers(key, since, now)]
 
     def have_services(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
         """Return whether this director and the peers of *keys* have said what they serve."""
-        sources = {source for key in keys for source in self._answers(key, since, now)}
+        sources = {source for key in keys for source in self.answers(key, since, now)}
         found = self._inquiry.services
-        return self.served.received >= since and all(
+        return self._served.received >= since and all(
             source in found and found[source][1] >= since for source in sources
         )
 
-    def _answers(self, key: InstanceKey, since: float, now: float) -> dict[Address, Answered]:
+    def answers(self, key: InstanceKey, since: float, now: float) -> dict[Address, Answered]:
+        """Return the answers for *key* that have come after *since*."""
         answers = self._inquiry.answers(key, now)
         return {source: found for source, found in answers.items() if found.received >= since}
 
@@ -147,14 +145,15 @@ class PeerConditions:
         self, instance: Instance, found: Answered, since: float
     ) -> tuple[str, tuple[str, ...]]:
         """Return how a peer differs from this director: in its instance, and in its services."""
-        answer, own = found.answer, self.served
+        answer, own = found.answer, self._served
         theirs, received = self._inquiry.services.get(found.condition.source, (None, -inf))
         if theirs is None or min(received, own.received) < since:
             missing = [f"{answer.name} has not said which virtual servers it serves"]
         else:
             missing = [*missing_services(own.names, answer.name, theirs)]
             missing += filter(None, [own.problem])
-        return "has other addresses" * (answer.instance != instance.spec.number), tuple(missing)
+        is_same = answer.instance == instance.spec.number
+        return "" if is_same else "has other addresses", tuple(missing)
 
 
 def _why_not(peer: Condition, answer: Answer, own: Condition) -> str:

@@ -9,6 +9,7 @@ from math import inf
 from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct, field
+from msgspec.structs import replace
 
 from lvskeeper.core.election.effects import SendMessage
 from lvskeeper.core.health.comparison import Comparison, Decision
@@ -67,33 +68,32 @@ class ServiceReports:
     def __init__(self, sender: bytes) -> None:
         self._sender: Final = sender
         self._trackers: dict[InstanceKey, _Tracker] = {}
+        self._tracker_of: dict[TrackId, _Tracker] = {}
         self._own: dict[str, Evidence] = {}
         self._requested_at = -inf
         self._awaited = False
         """Whether a peer waits for the result of early checks."""
 
-    def track(self, specs: Iterable[InstanceSpec]) -> dict[TrackId, Status]:
-        """Track the virtual servers of *specs* from now on; return their statuses."""
+    def track(self, specs: Iterable[InstanceSpec]) -> None:
+        """Track the virtual servers of *specs* from now on."""
         before, self._trackers = self._trackers, {}
         for spec in specs:
             if tracks := spec.services:
-                tracker = self._trackers[spec.key] = before.get(spec.key, _Tracker())
-                tracker.tracks = tracks
-        return {
-            track: tracker.status(track)
-            for tracker in self._trackers.values()
-            for track in tracker.tracks
+                tracker = before.get(spec.key, _Tracker())
+                self._trackers[spec.key] = replace(tracker, tracks=tracks)
+        self._tracker_of = {
+            track: tracker for tracker in self._trackers.values() for track in tracker.tracks
         }
 
     @property
-    def decisions(self) -> dict[TrackId, str]:
-        """Why each tracked virtual server does or does not count against its instance."""
-        return {
-            track: tracker.decisions[track.name].value
-            for tracker in self._trackers.values()
-            for track in tracker.tracks
-            if track.name in tracker.decisions
-        }
+    def statuses(self) -> dict[TrackId, Status]:
+        """The status of each tracked virtual server."""
+        return {track: tracker.status(track) for track, tracker in self._tracker_of.items()}
+
+    def decision(self, track: TrackId) -> Decision | None:
+        """Return why a tracked virtual server does or does not count against its instance."""
+        tracker = self._tracker_of.get(track)
+        return tracker.decisions.get(track.name) if tracker else None
 
     def on_states(self, states: Mapping[str, Evidence]) -> bool:
         """Note what the IPVS process can serve; return whether the peers need a report now."""

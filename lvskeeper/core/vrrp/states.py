@@ -1,5 +1,6 @@
 """Names of the VRRP state machine: states, faults, causes, occasions."""
 
+from collections.abc import Iterable
 from enum import Enum
 from typing import Final, final
 
@@ -90,6 +91,11 @@ class Fault(Struct, frozen=True):
 
 HANDOVER: Final = Fault(FaultKind.HANDOVER)
 MUTE: Final = Fault(FaultKind.MUTE)
+
+
+def fault_names(faults: Iterable[Fault]) -> tuple[str, ...]:
+    """Return *faults* as text, without a handover: that is an order, and no fault."""
+    return tuple(sorted(str(fault) for fault in faults if fault != HANDOVER))
 
 
 @final

@@ -34,6 +34,7 @@ from lvskeeper.daemon.ipc.channel import (
     Apply,
     Channel,
     CheckServices,
+    DirectorFitness,
     Failed,
     Heartbeat,
     Mail,
@@ -357,10 +358,15 @@ class DirectorRole:
         while True:
             table = self._reconciler.table
             good, total = self._reconciler.virtual_servers.count_up(table)
-            shortage = self._reconciler.health.shortages.current(asyncio.get_running_loop().time())
-            synced = self._reconciler.state_sync.has_connections
-            await self._send(Heartbeat(self._upkeep.rounds, good, total, shortage, synced))
+            await self._send(Heartbeat(self._upkeep.rounds, good, total, self._fitness()))
             await asyncio.sleep(BEAT_INTERVAL)
+
+    def _fitness(self) -> DirectorFitness:
+        shortage = self._reconciler.health.shortages.current(asyncio.get_running_loop().time())
+        return DirectorFitness(
+            problem=f"its checks cannot run: {shortage}" if shortage else "",
+            has_connections=self._reconciler.state_sync.has_connections,
+        )
 
     async def _send_services(self) -> None:
         """Send the router what this director can serve, except in the middle of a reload."""

@@ -55,12 +55,20 @@ class Stop(msgspec.Struct, frozen=True, tag=True):
 
 
 @final
+class DirectorFitness(msgspec.Struct, frozen=True):
+    """What the IPVS process says of itself for the election. The supervisor only passes it on."""
+
+    problem: str = ""
+    """Why this director should not replace a master that works, as a clause."""
+    has_connections: bool = False
+    """Whether state sync has brought it the connections of its peer."""
+
+
+@final
 class DirectorHeartbeat(msgspec.Struct, frozen=True, tag=True):
     """Supervisor to router: the IPVS process's event loop runs."""
 
-    shortage: str = ""
-    has_connections: bool = False
-    """This field and ``shortage`` are copied from the IPVS process's :class:`Heartbeat`."""
+    fitness: DirectorFitness = DirectorFitness()
     orders_at: float | None = None
     """As in the last ``OrdersCompared``."""
 
@@ -128,10 +136,7 @@ class Heartbeat(msgspec.Struct, frozen=True, tag=True):
     """Real servers that are up; instances that are MASTER."""
     total: int = 0
     """All real servers; all instances."""
-    shortage: str = ""
-    """What has lately stopped the IPVS process's checks."""
-    has_connections: bool = False
-    """Whether state sync has brought the IPVS process the connections of its peer."""
+    fitness: DirectorFitness = DirectorFitness()
 
 
 @final

@@ -11,7 +11,7 @@ from lvskeeper.core.vrrp.wire.packet import read_message
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, received_ipv4
 from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member
-from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.units import NO_ADDRESS, Address
 
 if TYPE_CHECKING:
@@ -75,13 +75,14 @@ class Network:
 
     def _connect(self, sender: Member, receiver: Member) -> None:
         here, there = (InstanceRuntime(self.configs[member]) for member in (sender, receiver))
-        for destination, data in here.messages(DEFAULT_PRIORITY, WALL):
-            if destination not in {there.source, *there.groups}:
+        encoder, source = here.encoder, here.config.spec.source
+        for destination, data in encoder.messages(source, DEFAULT_PRIORITY, WALL):
+            if destination not in {there.config.spec.source, *there.encoder.groups}:
                 continue
             packet = (
                 received_ipv4(data)
-                if here.signed
-                else Received(here.source, destination, here.ttl, read_message(data), len(data))
+                if encoder.signed
+                else Received(source, destination, encoder.ttl, read_message(data), len(data))
             )
             result = (
                 packet if isinstance(packet, Reject) else there.validate(packet, NO_ADDRESS, WALL)

@@ -497,8 +497,7 @@ class Supervisor:
                 ]
                 self._systemd_status.on_beat(slot.name, news, wanted)
                 if slot is self._role_manager.director and not slot.keeps_dying(time.monotonic()):
-                    orders_at = self._control_process.orders_at
-                    beat = DirectorHeartbeat(news.shortage, news.has_connections, orders_at)
+                    beat = DirectorHeartbeat(news.fitness, self._control_process.orders_at)
                     self._role_manager.send(self._role_manager.router, beat)
             case SyncRole():
                 self._config_applier.forward_sync(news)

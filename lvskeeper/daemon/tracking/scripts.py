@@ -113,10 +113,11 @@ class TrackedScripts:
         """Return the current status of each script."""
         return {track.id: track.machine.status for track in self._tracks.values()}
 
-    def failures(self) -> dict[TrackId, ScriptEnd]:
-        """Return the last run of each script, if it has failed."""
-        runs = ((track.id, track.last) for track in self._tracks.values())
-        return {track: end for track, end in runs if end is not None and end.status != 0}
+    def failure(self, track: TrackId) -> ScriptEnd | None:
+        """Return the last run of *track*, if it is a script that has failed."""
+        script = self._tracks.get(track.name)
+        end = script.last if script is not None and script.id == track else None
+        return end if end is not None and end.status != 0 else None
 
     async def close(self) -> None:
         """Stop all scripts; this takes a few seconds at worst."""

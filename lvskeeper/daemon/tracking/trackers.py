@@ -52,9 +52,9 @@ class Tracking:
             **self._processes.statuses(),
         }
 
-    def failures(self) -> Mapping[TrackId, ScriptEnd]:
-        """Return the last run of each script, if it has failed."""
-        return self._scripts.failures()
+    def failure(self, track: TrackId) -> ScriptEnd | None:
+        """Return the last run of the script *track*, if it has failed."""
+        return self._scripts.failure(track)
 
     async def close(self) -> None:
         """Stop tracking and end running scripts; this takes 5 seconds at worst."""

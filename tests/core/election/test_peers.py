@@ -16,7 +16,7 @@ NOW = 200.0
 def test_a_failure_here_excuses_only_the_same_failure_of_the_peer(failed, refused):
     instance, inquiry = master(spec()), Inquiry(b"1234")
     peers = PeerConditions(inquiry)
-    peers.served = Served(received=NOW)
+    peers.on_served(Served(received=NOW))
     (sent,) = inquiry.query([KEY], NOW)
     answer = Answer(
         msgspec.msgpack.decode(sent.message.content, type=Question).serial,

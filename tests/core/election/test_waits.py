@@ -23,7 +23,7 @@ def waited(facts, *, answered):
     ("facts", "answered", "seconds"),
     [
         (Facts(), False, 0),
-        (Facts(lacks_connections=True, shortage="no ports"), True, 0),
+        (Facts(lacks_connections=True, problems=("no ports",)), True, 0),
         (FULL, False, 0.3),
         (FULL, True, FOR_EVER),
     ],
@@ -50,5 +50,5 @@ def test_a_later_wait_gets_the_whole_time_again():
 
 
 def test_a_problem_of_its_own_lasts():
-    waiting, facts = Waiting(), Facts(shortage="no ports")
+    waiting, facts = Waiting(), Facts(problems=("no ports",))
     assert waiting.reason(facts, 0.0) == waiting.reason(facts, FOR_EVER) != ""

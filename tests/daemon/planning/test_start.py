@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.planning.director_start import _ruleset, plan
 from lvskeeper.daemon.planning.router_start import plan_router
 from lvskeeper.daemon.router.addresses.vip_installer import Holdings, VipInstaller
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.runtime.runtime_dir import take_run_dir
 from lvskeeper.daemon.specs.director import (
     DefenceSpec,

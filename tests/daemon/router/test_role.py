@@ -5,7 +5,7 @@ import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, product
 from pathlib import Path
 
 import msgspec
@@ -226,9 +226,10 @@ async def test_a_heartbeat_in_the_very_turn_of_the_timeout_prevents_the_fault(
             await boss.apply(1, RouterSpec(instances=(config(1),), director_timeout=60.0))
             await asyncio.wait_for(boss.masters.acquire(), LIMIT)
             now = asyncio.get_running_loop().time()
-            boss.role.on_tick(now + 61)
-            boss.role.on_tick(now + 62)
-            boss.role._handle(DirectorHeartbeat())
+            reconciler = boss.role._reconciler
+            for late, component in product((61, 62), reconciler.components):
+                component.on_tick(now + late)
+            reconciler.on_director(DirectorHeartbeat())
             (reported,) = await boss.report()
             assert reported.why.startswith("MASTER")
 

@@ -25,18 +25,22 @@ MODULES = {
     "states": "core.vrrp.states",
     "priority": "core.vrrp.tracking.priority",
     "evidence": "core.health.evidence",
-    "driver": "daemon.router.driver",
-    "claims": "daemon.router.addresses.claim_listener",
+    "effects": "core.vrrp.machine.effects",
     "orders": "daemon.router.handover.orders",
     "heartbeats": "daemon.router.links.heartbeats",
+}
+CURRENT_MODULES = {"reconciler": "daemon.router.reconciler"}
+RELEASE_MODULES = {
+    "driver": "daemon.router.driver",
+    "claims": "daemon.router.addresses.claim_listener",
     "links": "daemon.router.tracking.link_table",
     "services": "daemon.router.tracking.service_tracking",
 }
 
 
 class Code:
-    def __init__(self):
-        for name, path in MODULES.items():
+    def __init__(self, own_modules):
+        for name, path in (MODULES | own_modules).items():
             setattr(self, name, importlib.import_module(f"lvskeeper.{path}"))
         self._shell = [it for name, it in sys.modules.items() if "lvskeeper.daemon.router." in name]
         self.received = lru_cache(256)(self._received)
@@ -63,7 +67,7 @@ class Code:
 def code_of(version):
     """Import the code of *version*; a release stands beside the current code, under no name."""
     if version == CURRENT:
-        return Code()
+        return Code(CURRENT_MODULES)
     own = {name: it for name, it in sys.modules.items() if name.partition(".")[0] == "lvskeeper"}
     archive = ["git", "-C", ROOT, "archive", version, "lvskeeper"]
     packed = subprocess.run(archive, check=True, stdout=subprocess.PIPE).stdout
@@ -75,7 +79,7 @@ def code_of(version):
         for name in own:
             del sys.modules[name]
         try:
-            code = Code()
+            code = Code(RELEASE_MODULES)
             assert code.driver.__file__.startswith(folder)
             for kind in (code.specs.RouterSpec, code.orders._Saved):
                 msgspec.json.Decoder(kind)  # it resolves names by their modules

@@ -196,5 +196,6 @@ STAND_INS = SimpleNamespace(
     read_token=lambda _: TOKEN,
     KernelFile=RunFile,
     is_nearly_full=lambda: False,
+    suspended_time=lambda: 0.0,
 )
 """What replaces each name in the router's modules."""

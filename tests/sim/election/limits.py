@@ -86,7 +86,7 @@ def limit_of(setup, story, own, violation):
 
 
 def _evidence(machine):
-    watch = getattr(getattr(machine.daemon.driver, "election", None), "watch", None)
+    watch = machine.daemon.watch
     return watch and next(iter(watch.evidence.values()))
 
 

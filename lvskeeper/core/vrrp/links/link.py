@@ -126,6 +126,10 @@ class Link:
         # A default route may come and go with the virtual addresses.
         self.known = Neighbours(hosts, tuple(gateways) or self.known.gateways)
 
+    def on_networks(self, networks: tuple[tuple[Address, int], ...]) -> None:
+        """Learn the networks in which neighbours can be; none if any may be."""
+        self.networks = networks
+
     def on_named(self, named: Neighbours) -> None:
         """Learn the neighbours that a peer knows."""
         hosts = named.hosts[:MAX_NEIGHBOURS] or self.named.hosts

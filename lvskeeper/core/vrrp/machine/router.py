@@ -66,6 +66,7 @@ class Router:
         groups: Iterable[GroupSpec] = (),
         statuses: Mapping[TrackId, Status] | None = None,
         faults: Faults | None = None,
+        tape: Tape | None = None,
     ) -> None:
         """Create the instances of *specs*.
 
@@ -75,7 +76,7 @@ class Router:
         An instance is in one group at most, and members without a spec are left out: the
         configuration reports both mistakes.
         """
-        self.tape: Tape | None = None
+        self.tape = tape
         """Records the inputs, if set."""
         self._statuses = dict(statuses or {})
         self._deadlines: Deadlines[InstanceKey] = Deadlines()
@@ -193,6 +194,11 @@ class Router:
             if self.tape.full:
                 self.tape.begin(self.checkpoint(now))
             self.tape.note(now, raw)
+
+    def record(self, change: fx.StateChanged, now: float) -> None:
+        """Record a transition on the tape, so that a replay can be compared with it."""
+        if self.tape is not None:
+            self.tape.changed(change, now)
 
     @property
     def instances(self) -> Mapping[InstanceKey, Instance]:

@@ -9,8 +9,7 @@ from struct import Struct
 from typing import Final, NamedTuple, final
 from zlib import crc32
 
-from lvskeeper.core.vrrp.wire.peer_message import SERVICE_REPORT, PeerMessage, unseal
-from lvskeeper.core.vrrp.wire.validate import Received, Rules
+from lvskeeper.core.vrrp.wire.peer_message import SERVICE_REPORT, PeerMessage
 
 MAX_ENTRIES: Final = 90
 """The number of entries that fit into a packet of the minimum IPv6 MTU."""
@@ -52,10 +51,9 @@ def message_of(report: Report) -> PeerMessage:
     return PeerMessage(SERVICE_REPORT, report.sender, content, len(report.entries))
 
 
-def decode(received: Received, rules: Rules, wall: float) -> Report | None:
-    """Return the report in *received*; ``None`` unless a peer of the instance has sent it."""
-    message = unseal(received, rules, wall) if received.message.kind == SERVICE_REPORT else None
-    if message is None or len(message.content) != message.entries * _ENTRY.size:
+def report_in(message: PeerMessage) -> Report | None:
+    """Return the report in *message*; ``None`` if it has none."""
+    if message.kind != SERVICE_REPORT or len(message.content) != message.entries * _ENTRY.size:
         return None
     entries = (
         Entry(number, served, changed / 1000, None if checked == _NEVER else checked / 1000)

@@ -1,1 +1,1 @@
-"""What a master holds: virtual addresses, routes, rules and devices."""
+"""The interfaces of instances, and what a master holds there: addresses, routes, rules, devices."""

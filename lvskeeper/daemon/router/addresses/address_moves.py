@@ -5,20 +5,30 @@ master of the old instance still lists it. If the reloaded director is itself th
 the address until a master of the new instance has it.
 """
 
-import asyncio
-from collections.abc import Callable, Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias, final
+import time
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final
 
+from msgspec.structs import replace
+
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received
-from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.router.addresses.claim_listener import ClaimListener
+from lvskeeper.daemon.router.addresses.interface_monitor import InterfaceMonitor
+from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shared
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events.vips import VipMoving
+from lvskeeper.observe.views.router import InstanceView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import NO_ADDRESS, Address, format_address
+
+if TYPE_CHECKING:
+    import asyncio
 
 OnLink: TypeAlias = tuple[str, Address]
 """The interface of an instance, and one of its addresses."""
@@ -33,13 +43,13 @@ class _Listing(NamedTuple):
 
 
 @final
-class AddressMoves:
-    """Sets the addresses that instances wait for or keep; *on_change* gets each changed master."""
+class AddressMoves(Component):
+    """Sets the addresses that instances wait for or keep, for the *interfaces* and the *claims*."""
 
-    def __init__(self, driver: VrrpDriver, on_change: Callable[[InstanceRuntime], None]) -> None:
-        self._driver: Final = driver
-        self._on_change: Final = on_change
-        self._loop: Final = asyncio.get_running_loop()
+    def __init__(self, shared: Shared, interfaces: InterfaceMonitor, claims: ClaimListener) -> None:
+        super().__init__(shared)
+        self._interfaces: Final = interfaces
+        self._claims: Final = claims
         self._owners: dict[OnLink, InstanceKey] = {}
         """The configured instance of each address."""
         self._retired: dict[InstanceKey, InstanceRuntime] = {}
@@ -51,13 +61,11 @@ class AddressMoves:
         self._moving = False
         self._scheduled: asyncio.Handle | None = None
 
-    def on_reload(
-        self,
-        before: Mapping[InstanceKey, InstanceRuntime],
-        held: Mapping[InstanceKey, tuple[HeldAddress, ...]],
-    ) -> None:
-        """Handle a reload, before masters change the addresses that they have *held* so far."""
-        runtimes = self._driver.runtimes
+    @override
+    def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
+        """Handle a reload, before masters change the addresses that they have held so far."""
+        before = before or BeforeReload({}, {}, {})
+        runtimes, held = self._instances.runtimes, before.held
         self._owners = {
             (key.interface, address.address): key
             for key, runtime in runtimes.items()
@@ -65,7 +73,7 @@ class AddressMoves:
         }
         self._retired = {
             key: runtime
-            for key, runtime in (self._retired | {**before}).items()
+            for key, runtime in (self._retired | {**before.runtimes}).items()
             if key not in runtimes
         }
         for key in held.keys() & runtimes.keys():
@@ -79,29 +87,44 @@ class AddressMoves:
             runtime.set_moving(new, tuple(moved))
         self._decide(self._driver.begin_turn())
 
+    @override
     def on_other_addresses(self, runtime: InstanceRuntime) -> None:
-        """Handle an advert whose addresses differ from the configuration or the last advert."""
         key, listed = runtime.key, runtime.last_advert.addresses if runtime.last_advert else ()
         moved = any(self._owners.get((key.interface, address), key) != key for address in listed)
         self._moving |= moved
-        self.continue_soon()
+        self._continue_soon()
 
-    def on_other_vrid(self, packet: Received, family: int, wall: float) -> None:
-        """Handle a packet for a VRID that no instance has; a removed instance may have had it."""
+    @override
+    def on_other_vrid(self, socket: SocketKey, packet: Received) -> None:
+        """Follow the master of an instance that a reload has removed here."""
         for key, runtime in self._retired.items():
-            if (key.family, key.vrid) == (family, packet.vrid):
-                verdict = runtime.validate(packet, NO_ADDRESS, wall)
-                if isinstance(verdict, Accepted):
-                    runtime.note_peer(verdict, self._loop.time())
+            if (key.family, key.vrid) == (socket.family, packet.vrid):
+                result = runtime.validate(packet, NO_ADDRESS, time.time())
+                if isinstance(result, Accepted):
+                    runtime.note_peer(result, self._loop.time())
                     self.on_other_addresses(runtime)
 
-    def continue_soon(self) -> None:
+    @override
+    def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None:
+        if isinstance(effect, fx.StateChanged):
+            self._continue_soon()
+
+    @override
+    def upkeep(self, now: float) -> None:
+        self._continue_soon()
+
+    @override
+    def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
+        text = _describe_moves(self._instances.runtimes[key])
+        return replace(view, moving=text) if text else view
+
+    def _continue_soon(self) -> None:
         """Continue the moves, if there are any, after this turn of the event loop."""
         if self._moving and self._scheduled is None:
             self._scheduled = self._loop.call_soon(self._continue)
 
+    @override
     def close(self) -> None:
-        """Cancel the scheduled work on moves."""
         self._moving = False
         if self._scheduled is not None:
             self._scheduled.cancel()
@@ -110,7 +133,8 @@ class AddressMoves:
         self._scheduled = None
         with self._driver.turn() as now:
             for runtime in self._decide(now):
-                self._on_change(runtime)
+                self._interfaces.on_addresses_changed(runtime)
+                self._claims.follow_soon()
 
     def _decide(self, now: float) -> list[InstanceRuntime]:
         """Set the addresses of all instances; return the masters whose addresses have changed."""
@@ -126,14 +150,11 @@ class AddressMoves:
         taken.update(place for place, key in self._owners.items() if self._holds(key, place[1]))
         changed = []
         self._moving = bool(self._retired)
-        for key, runtime in self._driver.runtimes.items():
-            master = self._driver.state(key) is State.MASTER
+        for key, runtime in self._instances.runtimes.items():
+            master = self._instances.is_master(key)
             # A master never gives up an address because of another instance's adverts.
-            wanted = (
-                runtime.awaited
-                if master
-                else [address.address for address in runtime.config.addresses]
-            )
+            configured = (held.address for held in runtime.config.addresses)
+            wanted = runtime.awaited if master else configured
             awaited = frozenset(
                 address for address in wanted if (key.interface, address) in elsewhere
             )
@@ -152,21 +173,21 @@ class AddressMoves:
 
     def _listings(self, now: float) -> Iterator[tuple[tuple[InstanceKey, OnLink], _Listing]]:
         """Yield the addresses in the adverts of other directors, each with its instance."""
-        for key, runtime in (self._retired | self._driver.runtimes).items():
+        for key, runtime in (self._retired | self._instances.runtimes).items():
             if (listing := self._listing(runtime, now)) and runtime.last_advert is not None:
                 for address in runtime.last_advert.addresses:
                     yield (key, (key.interface, address)), listing
 
     def _listing(self, runtime: InstanceRuntime, now: float) -> _Listing | None:
         advert = runtime.last_advert
-        if advert is None or not advert.priority or self._driver.state(runtime.key) is State.MASTER:
+        if advert is None or not advert.priority or self._instances.is_master(runtime.key):
             return None
         until = runtime.last_advert_at + SILENT_AFTER * advert.interval
         return _Listing(runtime, until) if until > now else None
 
     def _holds(self, key: InstanceKey, address: Address) -> bool:
-        master = self._driver.state(key) is State.MASTER
-        return master and address not in self._driver.runtimes[key].awaited
+        master = self._instances.is_master(key)
+        return master and address not in self._instances.runtimes[key].awaited
 
     def _hold_back(
         self, runtime: InstanceRuntime, elsewhere: Mapping[OnLink, _Listing], now: float
@@ -174,7 +195,7 @@ class AddressMoves:
         """Keep a backup from taking over while it would get none of its advertised addresses."""
         key, spec = runtime.key, runtime.config.spec
         before = self._waiting.pop(key, None)
-        if self._driver.state(key) is not State.BACKUP:
+        if self._instances.state(key) is not State.BACKUP:
             return
         if spec.addresses and runtime.awaited.issuperset(spec.addresses):
             listing = self._waiting[key] = elsewhere[key.interface, spec.addresses[0]]
@@ -188,13 +209,13 @@ class AddressMoves:
             self._driver.event(key, ev.AddressesElsewhere(now + wait), now)
 
     def _report(self, runtime: InstanceRuntime) -> None:
-        text = describe_moves(runtime)
+        text = _describe_moves(runtime)
         if text != self._reported.get(runtime.key, ""):
             self._reported[runtime.key] = text
-            self._driver.emit(VipMoving(runtime.name, text or "no address is moving any more"))
+            self._emit(VipMoving(runtime.name, text or "no address is moving any more"))
 
 
-def describe_moves(runtime: InstanceRuntime) -> str:
+def _describe_moves(runtime: InstanceRuntime) -> str:
     """Return which addresses an instance waits for or keeps, and why; empty for none."""
     parts = []
     if runtime.awaited:

@@ -1,17 +1,22 @@
 """Detect other machines' ARP or ND claims of a master's addresses, and announce them again."""
 
-import asyncio
-from collections.abc import Callable
 from math import inf
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
+from weakref import WeakKeyDictionary
+
+from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.announce import Announcement, Place
 from lvskeeper.core.vrrp.claims import Claims, LastAdvert, Rival
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Occasion, State
-from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.daemon.router.addresses.vmacs import VIRTUAL_MAC
+from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shared
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
 from lvskeeper.kernel.network.neighbour_claims import ClaimReceiver
@@ -19,7 +24,12 @@ from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.views.router import InstanceView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_address, format_duration
+
+if TYPE_CHECKING:
+    import asyncio
 
 UPDATE_DELAY: Final = 0.05
 """Seconds from a transition to the update of the sockets. Several transitions often come together.
@@ -29,14 +39,15 @@ UNHEARD: Final = "it claims the addresses after each advert, but its own adverts
 
 
 @final
-class ClaimListener:
+class ClaimListener(Component):
     """One socket for each interface and family on which a master has addresses."""
 
-    def __init__(self, driver: VrrpDriver, is_local: Callable[[bytes], bool]) -> None:
-        """Create the listener; *is_local* returns whether a MAC address is this machine's."""
-        self._driver = driver
-        self._is_local = is_local
-        self._loop = asyncio.get_running_loop()
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
+        self._links: Final = shared.links
+        self._announcer: Final = shared.announcer
+        self._rivals: Final[WeakKeyDictionary[InstanceRuntime, Rival]] = WeakKeyDictionary()
+        """The second masters whose adverts do not arrive here."""
         self._claims = Claims()
         self._held: dict[Place, InstanceRuntime] = {}
         self._unreported: dict[Place, list[vip_events.VipClaimed]] = {}
@@ -47,6 +58,16 @@ class ClaimListener:
         self._following: asyncio.TimerHandle | None = None
         self._answering: asyncio.TimerHandle | None = None
 
+    @override
+    def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
+        if before is not None:
+            self.follow_soon()
+
+    @override
+    def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None:
+        if isinstance(effect, fx.StateChanged) and State.MASTER in {effect.old, effect.new}:
+            self.follow_soon()
+
     def follow_soon(self) -> None:
         """Adapt the sockets to the current masters, after a short pause."""
         if self._following is None:
@@ -54,12 +75,7 @@ class ClaimListener:
 
     def _follow(self) -> None:
         self._following = None
-        held = {
-            place: runtime
-            for runtime in self._driver.runtimes.values()
-            if self._driver.state(runtime.key) is State.MASTER
-            for place in runtime.places
-        }
+        held = {place: runtime for runtime in self._instances.masters() for place in runtime.places}
         for place in self._held.keys() - held.keys():
             self._claims.forget(place)
             self._unreported.pop(place, None)
@@ -91,13 +107,17 @@ class ClaimListener:
         except OperatorError as error:
             problems[error.message] = UpkeepFailed(error.message, error.hint)
         for event in self._problems.update(key, problems):
-            self._driver.emit(event)
+            self._emit(event)
 
     def _drop(self, key: SocketKey) -> None:
         receiver = self._receivers.pop(key)
         self._watched.pop(key, None)
         self._loop.remove_reader(receiver.fileno())
         receiver.close()
+
+    def _is_local(self, mac: bytes) -> bool:
+        """Return whether only this machine has *mac*: directors share virtual MAC addresses."""
+        return mac[:4] != VIRTUAL_MAC and self._links.has_mac(mac)
 
     def _on_readable(self, key: SocketKey, receiver: ClaimReceiver) -> None:
         claims = [claim for claim in receiver.drain() if not self._is_local(claim.mac)]
@@ -109,11 +129,13 @@ class ClaimListener:
         for claim in claims:
             place = Place(key.device, claim.address)
             runtime = self._held.get(place)
-            if runtime is None or self._driver.state(runtime.key) is not State.MASTER:
+            if runtime is None or not self._instances.is_master(runtime.key):
                 continue
-            instance = self._driver.core.instances[runtime.key]
-            last = None if instance.contention else LastAdvert(runtime.sent, instance.spec.interval)
-            verdict = self._claims.on_claim(place, claim.mac, now, last)
+            instance = self._instances.machines[runtime.key]
+            last = LastAdvert(runtime.last_sent_at, instance.spec.interval)
+            verdict = self._claims.on_claim(
+                place, claim.mac, now, None if instance.contention else last
+            )
             if verdict.announce:
                 again.append(place)
             if verdict.report:
@@ -128,10 +150,9 @@ class ClaimListener:
             Announcement(runtime.key, place)
             for place in places
             if (runtime := self._held.get(place)) is not None
-            and self._driver.state(runtime.key) is State.MASTER
+            and self._instances.is_master(runtime.key)
         ]
-        defends = self._driver.election.defends
-        self._driver.garp_sender.announce(due for due in announcements if defends(due.key))
+        self._announcer.send(due for due in announcements if self._election.defends(due.key))
         # Report the claims of rivals too. A rival gets no answer, but it need not be a master: it
         # may be any machine that keeps claiming an address.
         for place in (
@@ -139,7 +160,7 @@ class ClaimListener:
             *self._claims.rivals(),
         ):
             for event in self._unreported.pop(place, ()):
-                self._driver.emit(event)
+                self._emit(event)
         self._note_rivals()
         if self._answering is not None:
             self._answering.cancel()
@@ -151,20 +172,17 @@ class ClaimListener:
     def _note_rivals(self) -> None:
         """Stop announcing while a rival exists, and report the start and end of the contention."""
         rivals = {self._held[place].key: rival for place, rival in self._claims.rivals().items()}
-        for key, runtime in self._driver.runtimes.items():
+        for key, runtime in self._instances.runtimes.items():
             if key in rivals:
-                self._driver.planner.stop(key)
-                if runtime.rival is None:
-                    runtime.rival = rivals[key]
+                self._announcer.stop(key)
+                if runtime not in self._rivals:
+                    self._rivals[runtime] = rivals[key]
                     began = events.VrrpContentionBegan(runtime.name, *_sides(rivals[key]), UNHEARD)
-                    self._driver.emit(began)
-            elif (rival := runtime.rival) is not None:
-                runtime.rival = None
+                    self._emit(began)
+            elif (rival := self._rivals.pop(runtime, None)) is not None:
                 with self._driver.turn() as now:
                     lasted = format_duration(now - rival.since)
-                    self._driver.emit(
-                        events.VrrpContentionEnded(runtime.name, *_sides(rival), lasted)
-                    )
+                    self._emit(events.VrrpContentionEnded(runtime.name, *_sides(rival), lasted))
                     self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), now)
 
     def _on_due(self) -> None:
@@ -172,8 +190,20 @@ class ClaimListener:
         # The loop may call this slightly before the time that was set
         self._announce(self._claims.on_timer(self._loop.time() + 0.001))
 
+    @override
+    def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
+        rival = self._rivals.get(self._instances.runtimes[key])
+        if rival is None or view.contention:
+            return view
+        text = f"the machine with MAC {rival.mac.hex(':')} is master too: {UNHEARD}"
+        return replace(view, contention=text, contention_for=now - rival.since)
+
+    @override
+    async def before_planned_stop(self) -> None:
+        self.close()  # it would defend the addresses against the successor
+
+    @override
     def close(self) -> None:
-        """Close all sockets."""
         for handle in (self._following, self._answering):
             if handle is not None:
                 handle.cancel()

@@ -1,55 +1,57 @@
 """Maintain the nftables table of VRRP for the configuration: ``no_accept`` and VMACs."""
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Final, final
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.runtime.retry import Retrying
-from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import RouterSpec, VmacKind
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.nft.vip_firewall import VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import catalogue as events
-from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the ruleset without a notification, and between two repairs."""
 CHANGE_DELAY: Final = 0.25
 """Seconds after a notification: a busy firewall must not occupy the loop that sends adverts."""
+REMOVAL_TIMEOUT: Final = 5.0
+"""Seconds that nft gets to remove the table at a stop."""
 
 
 @final
-class VipFirewallManager:
+class VipFirewallManager(Component):
     """Maintains the table. A failure is reported, and VRRP continues without the table."""
 
-    def __init__(self, emit: Callable[[Event], None], runner: ScriptRunner) -> None:
-        """Create the manager; *runner* runs nft, because the router never forks."""
-        self._emit = emit
-        self._firewall = VipFirewall(runner.run_program)
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
+        self._firewall = VipFirewall(shared.scripts.run_program)  # the router never forks
         self._watch = RulesetWatch()
-        self._retrying = Retrying(emit)
+        self._retrying = Retrying(self._emit)
         self._wanted: tuple[list[HeldAddress], list[str]] = [], []
         self._name = ""
         self._pending = False
         """Whether the table could not be changed to :attr:`_wanted`."""
 
-    @property
-    def failures(self) -> Iterator[ProblemView]:
-        """The operations whose last attempt failed."""
+    @override
+    def problems(self) -> Iterator[ProblemView]:
         return self._retrying.failures
 
-    async def configure(self, spec: RouterSpec) -> None:
+    @override
+    async def prepare(self, spec: RouterSpec) -> None:
         """Block the addresses that *spec* names, even if they are not installed at present."""
         self._wanted, self._name = blocked_by(spec), spec.table_name
         self._watch.start()
         self._pending = True
         await self._retrying.guarded("table", self._renew)
 
-    async def maintain(self) -> None:
+    @override
+    async def run(self) -> None:
         """Restore the table whenever another program changes the ruleset."""
         while True:
             changed = await self._watch.changed(POLL_INTERVAL)
@@ -68,16 +70,17 @@ class VipFirewallManager:
         elif await self._firewall.renew():
             await asyncio.sleep(POLL_INTERVAL)
 
-    async def close(self, time_limit: float) -> None:
-        """Remove the table within *time_limit* seconds, even if an earlier router created it."""
+    @override
+    async def finish(self) -> None:
+        """Remove the table, even if an earlier router created it."""
         try:
-            async with asyncio.timeout(time_limit):
+            async with asyncio.timeout(REMOVAL_TIMEOUT):
                 await self._firewall.sweep()
                 await self._firewall.close()
         except OperatorError as error:
             self._emit(events.UpkeepFailed(error.message, error.hint))
         except TimeoutError:
-            problem = f"nft did not remove our table within {format_duration(time_limit)}"
+            problem = f"nft did not remove our table within {format_duration(REMOVAL_TIMEOUT)}"
             self._emit(events.UpkeepFailed(problem, "Run `lvskeeper cleanup`."))
         self._watch.stop()
 

@@ -17,7 +17,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient
@@ -87,8 +87,7 @@ class VipInstaller:
         self._indices: dict[AddressName, int] = {}
         """The device index of each address, as the device may be renamed before the removal."""
         self.fence = 0.0
-        self.unsure = False
-        """Whether the kernel did not answer additions; :meth:`.VipManager.retry` repeats them."""
+        self._is_unanswered = False
 
     @property
     def held(self) -> Mapping[str, Holdings]:
@@ -170,6 +169,17 @@ class VipInstaller:
         for stray in strays:
             self._links.forget(*stray.name)
         return gone
+
+    def take_unanswered(self) -> bool:
+        """Return whether the kernel has left additions unanswered since the last call."""
+        was_unanswered, self._is_unanswered = self._is_unanswered, False
+        return was_unanswered
+
+    def set_fence(self, fence: float) -> None:
+        """Give the addresses a lifetime of *fence* seconds from now on; 0 for none."""
+        before, self.fence = self.fence, fence
+        if before != fence and self._held:
+            self.refresh()
 
     def refresh(self) -> Result:
         """Renew the lifetime of fenced addresses."""
@@ -317,7 +327,7 @@ class VipInstaller:
                 # Do not ignore failed removals: a peer may hold these addresses by now. The next
                 # router on this machine starts by removing them.
                 raise
-            self.unsure = True
+            self._is_unanswered = True
             return tuple(Refusal(change, error.message, error.hint) for change in changes)
 
     def accepted(self, wanted: Holdings) -> Holdings:

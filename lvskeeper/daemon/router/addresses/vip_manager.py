@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, TypeAlias, final
 
 from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion, State
+from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Rule
 from lvskeeper.daemon.router.addresses.vip_installer import (
@@ -19,9 +19,8 @@ from lvskeeper.daemon.router.addresses.vip_installer import (
 )
 from lvskeeper.daemon.router.addresses.vip_refusals import VipRefusals
 from lvskeeper.daemon.router.addresses.vmacs import master_address
-from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.router.base.component import Shared
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.errors import OperatorError
@@ -50,13 +49,13 @@ Changed: TypeAlias = Mapping[AddressName, int]
 class VipManager:
     """What instances hold, and the static addresses, routes and rules that are always held."""
 
-    def __init__(
-        self, driver: VrrpDriver, client: RouteClient, links: LinkTable, run_dir: Path
-    ) -> None:
-        self._driver = driver
-        self._loop = asyncio.get_running_loop()
-        self._links = links
-        self._installer = VipInstaller(client, links, run_dir)
+    def __init__(self, shared: Shared, client: RouteClient) -> None:
+        self._driver: Final = shared.driver
+        self._instances: Final = shared.instances
+        self._emit: Final = shared.emit
+        self._links: Final = shared.links
+        self._loop: Final = asyncio.get_running_loop()
+        self._installer = VipInstaller(client, shared.links, shared.run_dir)
         self._names: dict[str, str] = {}
         """Names of the owners in log events."""
         self._addresses: dict[str, tuple[HeldAddress, ...]] = {}
@@ -120,7 +119,7 @@ class VipManager:
             self._installer.note(possible, owned, devices)
         except OSError as error:
             # Continue, because the state file only helps a later router to clean up.
-            self._driver.emit(
+            self._emit(
                 UpkeepFailed(
                     f"the runtime directory cannot be written: {error.strerror}",
                     "It must be writable and have room; /run is usual.",
@@ -145,7 +144,7 @@ class VipManager:
         names, result = self._installer.remove_leftovers(possible, owned)
         if names:
             took = format_duration(result.seconds)
-            self._driver.emit(vip_events.VipsReleased("earlier run", names, took))
+            self._emit(vip_events.VipsReleased("earlier run", names, took))
 
     def on_reload(
         self,
@@ -153,32 +152,28 @@ class VipManager:
         held: Mapping[InstanceKey, tuple[HeldAddress, ...]],
     ) -> None:
         """Update what masters hold; *before* and *held* are their old configs and addresses."""
-        for key, runtime in self._driver.runtimes.items():
+        for key, runtime in self._instances.runtimes.items():
             old = before.get(key)
-            if old is None or self._driver.state(key) is not State.MASTER:
+            if old is None or not self._instances.is_master(key):
                 continue
             config = runtime.config
             if old.addresses != config.addresses or runtime.addresses != held.get(key):
                 self.on_addresses_changed(runtime)
                 continue
             if _holdings(old) != _holdings(config):
-                self._driver.on_refusal(key, self.hold(runtime), self._driver.begin_turn())
+                self._driver.on_refusal(key, self.install(runtime), self._driver.begin_turn())
             if old.spec.announce != config.spec.announce:
                 self._announce(key)
 
     def on_addresses_changed(self, runtime: InstanceRuntime) -> None:
         """Install and announce the addresses that a master has now, and remove its others."""
-        self._driver.on_refusal(runtime.key, self.hold(runtime), self._driver.begin_turn())
+        self._driver.on_refusal(runtime.key, self.install(runtime), self._driver.begin_turn())
         self._announce(runtime.key)
 
     def _announce(self, key: InstanceKey) -> None:
         self._driver.event(key, ev.AnnouncementDue(Occasion.RESTORED), self._driver.begin_turn())
 
-    def holds(self, runtime: InstanceRuntime) -> bool:
-        """Return whether *runtime* already holds its addresses, routes and rules."""
-        return str(runtime.key) in self._installer.held
-
-    def hold(self, runtime: InstanceRuntime) -> Fault | None:
+    def install(self, runtime: InstanceRuntime) -> Fault | None:
         """Install what *runtime* holds as master; return the fault if the kernel refuses it."""
         owner, wanted = str(runtime.key), self._wanted(runtime.config, runtime.addresses)
         if not wanted and owner not in self._installer.held:
@@ -223,11 +218,11 @@ class VipManager:
         if owner in self._in_place:
             self._in_place.discard(owner)
             took = format_duration(result.seconds)
-            self._driver.emit(vip_events.VipsReleased(runtime.name, str(held), took))
+            self._emit(vip_events.VipsReleased(runtime.name, str(held), took))
         self._report_kept(owner, result)
 
     def _report_held(self, owner: str, held: Holdings, seconds: float) -> None:
-        self._driver.emit(
+        self._emit(
             vip_events.VipsHeld(
                 self._names.get(owner, owner),
                 ", ".join(map(str, held.addresses)),
@@ -253,15 +248,13 @@ class VipManager:
             for refusal in refusals
         }
         for event in self._problems.update(what, problems):
-            self._driver.emit(event)
+            self._emit(event)
 
     def _set_fence(self, fence: float) -> None:
         if self._fence is not None:
             self._fence.cancel()
             self._fence = None
-        before, self._installer.fence = self._installer.fence, fence
-        if before != fence and self._installer.held:
-            self._installer.refresh()
+        self._installer.set_fence(fence)
         if fence:
             self._fence = self._loop.call_later(fence / FENCE_SHARE, self._refresh)
 
@@ -281,16 +274,16 @@ class VipManager:
         try:
             gone = self._installer.remove_strays(self._virtual)
         except OperatorError as error:
-            self._driver.emit(UpkeepFailed(error.message, error.hint))
+            self._emit(UpkeepFailed(error.message, error.hint))
             return
         for stray in gone:
             by = _who(added[stray.name]) if stray.name in added else ""
             instances = ", ".join(
                 runtime.name
-                for runtime in self._driver.runtimes.values()
+                for runtime in self._instances.runtimes.values()
                 if any(held.address == stray.address for held in runtime.config.addresses)
             )
-            self._driver.emit(vip_events.VipStray(instances, str(stray), by))
+            self._emit(vip_events.VipStray(instances, str(stray), by))
 
     # -- losses
 
@@ -313,7 +306,7 @@ class VipManager:
         try:
             missing = self._installer.missing_routes()
         except OperatorError as error:
-            self._driver.emit(UpkeepFailed(error.message, error.hint))
+            self._emit(UpkeepFailed(error.message, error.hint))
             self.check_routes_soon()
             return
         with self._driver.turn() as now:
@@ -363,11 +356,8 @@ class VipManager:
     def _lost(self, owner: str, what: str, by: str, now: float) -> None:
         """Restore what *owner* lost, at once or after a pause."""
         runtime = self._runtime(owner)
-        count = 0
-        if runtime is not None:
-            runtime.counters.lost += 1
-            count = runtime.counters.lost
-        self._driver.emit(vip_events.VipLost(self._names.get(owner, owner), what, by, count))
+        count = 0 if runtime is None else runtime.count_loss()
+        self._emit(vip_events.VipLost(self._names.get(owner, owner), what, by, count))
         if owner in self._waiting:
             return
         pause = self._restored.get(owner, -inf) + MIN_RESTORE_INTERVAL - now
@@ -402,7 +392,7 @@ class VipManager:
 
     def _runtime(self, owner: str) -> InstanceRuntime | None:
         return next(
-            (runtime for runtime in self._driver.runtimes.values() if str(runtime.key) == owner),
+            (runtime for runtime in self._instances.runtimes.values() if str(runtime.key) == owner),
             None,
         )
 
@@ -414,7 +404,7 @@ class VipManager:
         does not change.
         """
         before, self._tried = self._tried, {}
-        unsure, self._installer.unsure = self._installer.unsure, False
+        unsure = self._installer.take_unanswered()
         for owner, held in [*self._installer.held.items()]:
             missing = [
                 address

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final, final
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
-from lvskeeper.daemon.router.tracking.link_table import LINK_LOCAL, LinkTable
+from lvskeeper.daemon.router.base.link_table import LINK_LOCAL, LinkTable
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import RouterSpec, VmacKind, VmacSpec
 from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient

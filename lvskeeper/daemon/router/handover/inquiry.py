@@ -2,19 +2,20 @@
 
 import asyncio
 import contextlib
-import time
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Callable, Collection
+from math import inf
 from typing import Final, final
 
+from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_TIMEOUT
 from lvskeeper.core.election.peers import Doubt
 from lvskeeper.core.election.waits import LACKS
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
-from lvskeeper.core.vrrp.wire.validate import Received
-from lvskeeper.daemon.ipc.channel import Readiness
-from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import SocketKey
+from lvskeeper.daemon.ipc.channel import NeedReadiness, Readiness
+from lvskeeper.daemon.router.base.component import Component, DirectorMessage, Shared
+from lvskeeper.typing_compat import override
+from lvskeeper.units import Address
 
 REPEATS: Final = 3
 """How often a question is sent within its timeout."""
@@ -22,30 +23,65 @@ ORDERS_TIMEOUT: Final = 7.0
 """Seconds for a peer to fetch the orders; one more question must fit into the command's time."""
 MORE_ANSWERS_DELAY: Final = 0.02
 """Seconds after the first answers in which a third director can answer, too."""
+STOP_ANSWER_TIMEOUT: Final = 0.15
+"""Seconds that a stop waits for a peer's answer. Other programs give none."""
+READINESS_CACHE_TIMEOUT: Final = 0.2
+"""Seconds for which questions of peers share an answer of the IPVS process."""
 
 
 @final
-class Inquiry:
-    """*served* returns what this director serves."""
+class Inquiry(Component):
+    """Passes on questions and answers, and fetches what this director serves for them."""
 
-    def __init__(self, driver: VrrpDriver, served: Callable[[], Awaitable[Readiness]]) -> None:
-        self._driver: Final = driver
-        self._election: Final = driver.election
-        self._served: Final = served
-        self._loop: Final = asyncio.get_running_loop()
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
+        self._send: Final = shared.send
         self._news: Final = asyncio.Event()
-        self._fetching: asyncio.Task[None] | None = None
-        driver.on_need_services = self._fetch_soon
+        self._served, self._served_at = Readiness(), -inf
+        self._is_fetching = False
+        self._reuse: asyncio.Handle | None = None
 
+    @override
+    def on_peer_message(self, key: InstanceKey, message: wire.PeerMessage, source: Address) -> None:
+        if message.kind in {wire.QUESTION, wire.ANSWER}:
+            now = self._driver.now
+            self._driver.execute(self._election.on_message(key, message, source, now), now)
+            self._news.set()
+
+    @override
+    def on_election(self, effect: out.Effect) -> None:
+        if not isinstance(effect, out.NeedServices) or self._is_fetching:
+            return
+        self._is_fetching = True
+        if self._loop.time() - self._served_at < READINESS_CACHE_TIMEOUT:
+            self._reuse = self._loop.call_soon(self._pass_on_services)
+        else:
+            self._send(NeedReadiness())  # the supervisor always answers
+
+    @override
+    def on_director(self, message: DirectorMessage) -> None:
+        if isinstance(message, Readiness) and self._is_fetching:
+            self._served, self._served_at = message, self._loop.time()
+            self._pass_on_services()
+
+    def _pass_on_services(self) -> None:
+        self._is_fetching, own = False, self._served
+        with self._driver.turn() as now:
+            self._driver.execute(self._election.on_services(own.served, own.problem, now), now)
+        self._news.set()
+
+    @override
+    async def before_planned_stop(self) -> None:
+        """Let peers that are ready take the addresses before the stop removes them."""
+        if masters := [runtime.key for runtime in self._instances.masters()]:
+            since = await self._query(masters, STOP_ANSWER_TIMEOUT)
+            ready = self._election.successors(self._present(masters), since, self._loop.time())
+            await self._driver.resign_early(filter(self._instances.is_master, ready))
+
+    @override
     def close(self) -> None:
-        """Give no more answers."""
-        if self._fetching is not None:
-            self._fetching.cancel()
-
-    async def successors(self, keys: Collection[InstanceKey], seconds: float) -> list[InstanceKey]:
-        """Return those *keys* that a peer could take over."""
-        since = await self._query(keys, seconds)
-        return self._election.successors(self._present(keys), since, self._loop.time())
+        if self._reuse is not None:
+            self._reuse.cancel()
 
     async def doubts(self, keys: Collection[InstanceKey]) -> list[Doubt]:
         """Return what speaks against a handover of *keys*.
@@ -64,12 +100,12 @@ class Inquiry:
         since, election = await self._query(keys, QUESTION_INTERVAL), self._election
 
         def query(now: float) -> None:
-            self._driver.execute(election.inquiry.query_services(self._present(keys), now), now)
+            self._driver.execute(election.query_services(self._present(keys), now), now)
 
         def is_done(now: float) -> bool:
-            return election.peers.have_services(self._present(keys), since, now)
+            return election.have_services(self._present(keys), since, now)
 
-        if election.peers.successors(self._present(keys), since, self._loop.time()):
+        if election.has_successor(self._present(keys), since, self._loop.time()):
             await self._repeat(query, is_done, SERVICES_TIMEOUT - QUESTION_INTERVAL)
         with self._driver.turn() as now:
             self._driver.execute(election.review(now), now)
@@ -80,7 +116,7 @@ class Inquiry:
         since, election = self._loop.time(), self._election
 
         def missing(now: float) -> list[InstanceKey]:
-            return election.peers.unanswered(self._present(keys), since, now)
+            return election.unanswered(self._present(keys), since, now)
 
         def query(now: float) -> None:
             self._driver.execute(election.query(missing(now), now), now)
@@ -105,28 +141,4 @@ class Inquiry:
 
     def _present(self, keys: Collection[InstanceKey]) -> list[InstanceKey]:
         """Return those *keys* that no reload has removed meanwhile."""
-        return [key for key in keys if key in self._driver.core.instances]
-
-    def on_packet(self, socket: SocketKey, packet: Received) -> None:
-        """Handle a packet that may be a question or an answer; the driver is in a turn."""
-        runtime = self._driver.runtime_at(socket, wire.vrid_of(packet))
-        message = runtime and wire.unseal(packet, runtime.config.rules, time.time())
-        if runtime is None or message is None or message.kind not in {wire.QUESTION, wire.ANSWER}:
-            return
-        now = self._driver.now
-        if message.kind == wire.QUESTION:
-            self._driver.restraint.measure(now)
-        self._driver.execute(
-            self._election.on_message(runtime.key, message, packet.source, now), now
-        )
-        self._news.set()
-
-    def _fetch_soon(self) -> None:
-        if self._fetching is None or self._fetching.done():
-            self._fetching = self._loop.create_task(self._fetch())
-
-    async def _fetch(self) -> None:
-        own = await self._served()
-        with self._driver.turn() as now:
-            self._driver.execute(self._election.on_services(own.served, own.problem, now), now)
-        self._news.set()
+        return [key for key in keys if key in self._instances.machines]

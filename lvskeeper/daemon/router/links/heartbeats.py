@@ -15,9 +15,8 @@ from lvskeeper.core.vrrp.links import heartbeat as wire
 from lvskeeper.core.vrrp.links.sender import Send
 from lvskeeper.core.vrrp.links.watch import Deliver, Effect, LinkWatch, Ping, Probe
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.daemon.router.driver import VrrpDriver
+from lvskeeper.daemon.router.base.component import Shared
 from lvskeeper.daemon.router.links.transport import Transport
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
 from lvskeeper.daemon.runtime.cluster_token import read_token
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
 from lvskeeper.errors import OperatorError
@@ -31,10 +30,11 @@ KEYWORD: Final = "watch_links"
 class Heartbeats:
     """Sends heartbeats and probes, and gives the instances what follows from them."""
 
-    def __init__(self, driver: VrrpDriver, links: LinkTable) -> None:
-        self._driver: Final = driver
+    def __init__(self, shared: Shared) -> None:
+        self._driver: Final = shared.driver
+        self._election: Final = shared.election
         self._loop: Final = asyncio.get_running_loop()
-        self._transport: Final = Transport(links, self._on_message)
+        self._transport: Final = Transport(shared.links, self._on_message)
         self._config: WatchConfig | None = None
         self.watch: LinkWatch | None = None
         self.problem: ProblemView | None = None
@@ -57,8 +57,8 @@ class Heartbeats:
             self.watch = LinkWatch(config.spec, instances, secrets.randbits(63))
         else:
             self.watch.configure(config.spec, instances)
-        self._driver.heartbeats = self
-        self._driver.election.follow_links(self.watch)
+        self._driver.set_heartbeats(self)
+        self._election.follow_links(self.watch)
         self._transport.configure(spec, config)
         self._open()
         self.watch.follow(self._transport.link_states(), self._loop.time())
@@ -87,20 +87,21 @@ class Heartbeats:
                 for name, found, gateways in self._transport.survey():
                     if (link := self.watch.links.get(name)) is not None:
                         link.on_neighbours(found, gateways)
-                        link.networks = self._transport.networks(name)
+                        link.on_networks(self._transport.networks(name))
 
     def leave(self) -> None:
         """Let the peers know that the instances have stopped, and close."""
         self._send_copies()
-        self._apply(self._driver.election.on_last_beat(self._loop.time()))
+        self._apply(self._election.on_last_beat(self._loop.time()))
         self._close()
 
     def _close(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._transport.close()
-        self.watch = self.problem = self._driver.heartbeats = None
-        self._driver.election.follow_links(None)
+        self.watch = self.problem = None
+        self._driver.set_heartbeats(None)
+        self._election.follow_links(None)
 
     # -- calls of the driver
 
@@ -135,13 +136,13 @@ class Heartbeats:
             for device, arrived, left in self._transport.traffic():
                 watch.on_traffic(device, now, arrived=arrived, left=left)
             watch.follow(self._transport.link_states(), now)
-            self._apply(self._driver.election.on_beat(now))
+            self._apply(self._election.on_beat(now))
             self._transport.tap(watch.tapped)
 
     def _send_copies(self) -> None:
         sent, self._sent = self._sent, []
         if sent:
-            self._apply(self._driver.election.on_sent(sent, self._loop.time()))
+            self._apply(self._election.on_sent(sent, self._loop.time()))
 
     def _on_message(self, data: bytes, link: str, datagram: bool) -> None:
         if (heartbeat := wire.decode(data, self._token) if self._token else None) is None:

@@ -8,7 +8,7 @@ from typing import Final, final
 
 from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS, is_in_network
 from lvskeeper.core.vrrp.links.sender import OTHER_WAYS
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient

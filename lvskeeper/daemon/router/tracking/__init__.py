@@ -1,1 +1,1 @@
-"""What instances depend on: interfaces, BFD sessions and virtual servers."""
+"""What instances track: scripts, files, processes, BFD sessions and virtual servers."""

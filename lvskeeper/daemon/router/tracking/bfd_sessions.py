@@ -1,12 +1,12 @@
 """The router's side of BFD: tracked sessions, and sessions that watch the masters."""
 
-import asyncio
 import socket
-from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Final, final
+from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, TrackId, TrackKind
@@ -20,34 +20,29 @@ from lvskeeper.daemon.ipc.bfd import (
     VrrpSessions,
 )
 from lvskeeper.daemon.ipc.bfd_client import BfdClient
-from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.tracking.interface_monitor import InterfaceMonitor
+from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shared
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events import vrrp as events
+from lvskeeper.observe.views.router import InstanceView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import NO_ADDRESS, Address, format_address
+
+if TYPE_CHECKING:
+    import asyncio
 
 SESSION_TIMEOUT: Final = 5.0
 """Seconds without a session to the master after which a backup reports the missing session."""
 
 
 @final
-class BfdSessions:
-    """Requests sessions for instances with fast fail-over, and passes on what BFD reports.
+class BfdSessions(Component):
+    """Requests sessions for instances with fast fail-over, and passes on what BFD reports."""
 
-    *on_status* gets each status of a tracked session.
-    """
-
-    def __init__(
-        self,
-        driver: VrrpDriver,
-        interfaces: InterfaceMonitor,
-        end: socket.socket | None,
-        on_status: Callable[[TrackId, Status], None],
-    ) -> None:
+    def __init__(self, shared: Shared, end: socket.socket | None) -> None:
         """Use the connection *end* to the bfd role; without one there are no sessions."""
-        self._driver: Final = driver
-        self._interfaces: Final = interfaces
-        self._on_status: Final = on_status
-        self._loop: Final = asyncio.get_running_loop()
+        super().__init__(shared)
+        self._links: Final = shared.links
         self._client = BfdClient(self._loop, end, self._on_change) if end is not None else None
         self._statuses: Final[dict[TrackId, Status]] = {}
         self._following: asyncio.Handle | None = None
@@ -55,14 +50,49 @@ class BfdSessions:
         """Interface and address of the masters to which a session is up."""
         self._missing: dict[InstanceKey, float] = {}
         """Since when a backup has had no session to its master."""
-        self.unwatched: frozenset[InstanceKey] = frozenset()
+        self._unwatched: frozenset[InstanceKey] = frozenset()
         """The backups with ``fast_failover`` that have no session, and so rely on adverts alone."""
-        self.ended: Final[set[str]] = set()
+        self._ended: Final[set[TrackId]] = set()
         """Tracked sessions that the neighbour has ended, which is no failure."""
 
-    def poll(self, now: float) -> None:
-        """Find the backups that lack their session; call this every second."""
-        instances = self._driver.core.instances
+    @override
+    def before_instances(self, spec: RouterSpec) -> None:
+        for track in [track for track in self._statuses if track.name not in spec.bfd_sessions]:
+            del self._statuses[track]
+
+    @override
+    def statuses(self) -> Mapping[TrackId, Status]:
+        return self._statuses
+
+    @override
+    def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
+        self._follow_soon()
+
+    @override
+    def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None:
+        if isinstance(effect, fx.WatchMaster):
+            self._follow_soon()
+
+    @override
+    def upkeep(self, now: float) -> None:
+        self._follow_soon()  # a source address may have changed
+        self._find_unwatched(now)
+
+    @override
+    def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
+        machine = self._instances.machines[key]
+        if machine.watched != NO_ADDRESS:
+            is_trusted = machine.distrusts_bfd_until <= now
+            view = replace(view, fast=is_trusted and key not in self._unwatched)
+        if self._ended:
+            tracks = (track.id for track, _ in self._instances.tracks(key))
+            ended = tuple(track.name for track in tracks if track in self._ended)
+            view = replace(view, ended_sessions=ended)
+        return view
+
+    def _find_unwatched(self, now: float) -> None:
+        """Find the backups that lack their session."""
+        instances = self._instances.machines
         watched = {
             key: instance.watched
             for key, instance in instances.items()
@@ -74,27 +104,21 @@ class BfdSessions:
             for key, master in watched.items()
             if (key.interface, master) not in self._up
         }
-        before = self.unwatched
-        self.unwatched = frozenset(
+        before = self._unwatched
+        self._unwatched = frozenset(
             key for key, since in self._missing.items() if now - since >= SESSION_TIMEOUT
         )
-        for key in self.unwatched - before:
+        for key in self._unwatched - before:
             name = instances[key].spec.name
-            self._driver.emit(events.VrrpBfdMissing(name, format_address(watched[key])))
+            self._emit(events.VrrpBfdMissing(name, format_address(watched[key])))
 
-    def track(self, names: Collection[str]) -> Mapping[TrackId, Status]:
-        """Return what BFD has reported of the configured sessions *names*; forget other ones."""
-        for track in [track for track in self._statuses if track.name not in names]:
-            del self._statuses[track]
-        return self._statuses
-
-    def follow_soon(self) -> None:
+    def _follow_soon(self) -> None:
         """Request the sessions for the present masters, once for all changes of this turn."""
         if self._following is None:
             self._following = self._loop.call_soon(self._follow)
 
+    @override
     def close(self) -> None:
-        """Stop receiving changes."""
         if self._following is not None:
             self._following.cancel()
         if self._client is not None:
@@ -104,33 +128,48 @@ class BfdSessions:
     def _follow(self) -> None:
         self._following = None
         if self._client is not None:
-            instances = self._driver.core.instances.values()
-            needed = needed_sessions(instances, self._interfaces.source_device)
-            vrfs = {self._interfaces.vrf_of(master.interface) for master in needed.masters} - {0}
+            instances = self._instances.machines.values()
+            needed = needed_sessions(instances, self._source_device)
+            links = (self._links.link(master.interface) for master in needed.masters)
+            vrfs = {link.vrf for link in links if link and link.vrf}
             self._client.request(replace(needed, vrfs=tuple(sorted(vrfs))))
+
+    def _source_device(self, key: InstanceKey) -> str:
+        """Return the device that has the source address of an instance while it is master."""
+        vmac, source = (
+            self._instances.runtimes[key].config.vmac,
+            self._instances.machines[key].source,
+        )
+        if vmac is None or vmac.xmit_base or self._links.has(source, key.interface):
+            return key.interface
+        return vmac.name if key.family == 6 or vmac.address != NO_ADDRESS else key.interface
 
     def _on_change(self, change: SessionChanged | MasterChanged) -> None:
         if isinstance(change, MasterChanged):
-            note = self._up.add if change.status is SessionStatus.UP else self._up.discard
-            note((change.interface, change.master))
-            if self.unwatched and change.status is SessionStatus.UP:
-                self.poll(self._loop.time())
+            if change.status is SessionStatus.UP:
+                self._up.add((change.interface, change.master))
+                if self._unwatched:
+                    self._find_unwatched(self._loop.time())
+            else:
+                self._up.discard((change.interface, change.master))
             if change.status is SessionStatus.DOWN and change.silent:
                 self._lose(change.interface, change.master, change.since)
             return
         track = TrackId(TrackKind.BFD, change.name)
-        ended = change.status is SessionStatus.ADMIN_DOWN
-        (self.ended.add if ended else self.ended.discard)(change.name)
+        if change.status is SessionStatus.ADMIN_DOWN:
+            self._ended.add(track)
+        else:
+            self._ended.discard(track)
         status = FAILED if change.status is SessionStatus.DOWN else HEALTHY
         if self._statuses.get(track) != status:
             self._statuses[track] = status
-            self._on_status(track, status)
+            self._driver.on_status(track, status)
 
     def _lose(self, interface: str, master: Address, at: float) -> None:
         """Inform the instances that follow *master* that it sends no BFD packets."""
         lost = ev.MasterLost(master, at)
         with self._driver.turn() as now:
-            for key, instance in self._driver.core.instances.items():
+            for key, instance in self._instances.machines.items():
                 if instance.watched == master and key.interface == interface:
                     self._driver.event(key, lost, now)
 

@@ -10,7 +10,13 @@ from lvskeeper.core.vrrp.wire.auth_hmac import HmacAuth, HmacKey
 from lvskeeper.core.vrrp.wire.packet import GROUP6, ChecksumKind
 from lvskeeper.core.vrrp.wire.packet import summed as has_right_checksum
 from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage, seal, summed, unseal
-from lvskeeper.core.vrrp.wire.service_report import MAX_ENTRIES, Entry, Report, decode, message_of
+from lvskeeper.core.vrrp.wire.service_report import (
+    MAX_ENTRIES,
+    Entry,
+    Report,
+    message_of,
+    report_in,
+)
 from lvskeeper.core.vrrp.wire.validate import Peer, Received, Rules, received_ipv6
 from lvskeeper.units import parse_address
 
@@ -23,6 +29,11 @@ REPORT = Report(b"director", (Entry(7, True, 12.5, 0.25), Entry(8, False, 0.0, N
 
 def encode(report: Report, rules: Rules, wall: float) -> bytes:
     return seal(message_of(report), rules, wall)
+
+
+def decode(packet: Received, rules: Rules, wall: float) -> Report | None:
+    message = unseal(packet, rules, wall)
+    return message and report_in(message)
 
 
 def received(data: bytes, ttl: int = 255) -> Received:

@@ -17,7 +17,8 @@ from support.waiting import until
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.rules import nft_ruleset as fullnat
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
-from lvskeeper.daemon.router.takeover_hold import TakeoverHold
+from lvskeeper.daemon.router.addresses.packet_hold import PacketHold
+from lvskeeper.daemon.router.base.component import Shared
 from lvskeeper.daemon.specs.director import (
     DefenceSpec,
     DirectorSpec,
@@ -29,6 +30,7 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.observe.events.event import Event
@@ -266,8 +268,8 @@ async def test_a_hold_of_the_router_is_neither_repaired_nor_ended_by_health_or_a
     await stage.start(spec, WEB, TLS)
     assert stage.keeper.held() == (0, 0)
     failures: list[Event] = []
-    router = TakeoverHold(failures.append)
-    router.set_duration(60.0)
+    router = PacketHold(Shared(failures.append, print, Path("/run")))
+    router.before_instances(RouterSpec(hold=60.0))
     router.begin(asyncio.get_running_loop().time())
     await until(lambda: run("nft list set inet lvskeeper hold").count("expires") == 2)
     assert failures == []

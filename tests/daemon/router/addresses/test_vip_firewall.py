@@ -17,7 +17,7 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.router.addresses.vip_firewall import VipFirewallManager
-from lvskeeper.daemon.scripts.runner import ScriptRunner
+from lvskeeper.daemon.router.base.component import Shared
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.vip_firewall import TABLE
@@ -42,17 +42,17 @@ async def guarding(
 ) -> AsyncIterator[VipFirewallManager]:
     """Yield the guard at work for *spec*, in a namespace of its own."""
     with empty_namespace():
-        runner = ScriptRunner()
-        guard = VipFirewallManager(events.append, runner)
-        await guard.configure(spec)
-        work = asyncio.create_task(guard.maintain())
+        shared = Shared(events.append, print, Path("/run"))
+        guard = VipFirewallManager(shared)
+        await guard.prepare(spec)
+        work = asyncio.create_task(guard.run())
         try:
             yield guard
         finally:
             work.cancel()
             await asyncio.wait({work})
-            await guard.close(5)
-            await runner.close()
+            await guard.finish()
+            await shared.scripts.close()
         assert TABLE not in run("nft list tables")
 
 
@@ -76,7 +76,7 @@ async def test_a_reload_does_not_take_a_flushed_table_for_its_own(
     monkeypatch.setattr("lvskeeper.daemon.router.addresses.vip_firewall.POLL_INTERVAL", 0.05)
     async with guarding([]) as guard:
         run("nft flush ruleset")
-        await guard.configure(replace(BLOCKING, router_id="another"))
+        await guard.prepare(replace(BLOCKING, router_id="another"))
         await until(blocked)
 
 

@@ -9,7 +9,7 @@ from support.vrrp_site import instance
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.router.addresses.vmacs import MAX_REPAIRS, VmacManager
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 
 pytestmark = pytest.mark.root

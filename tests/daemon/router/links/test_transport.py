@@ -8,8 +8,8 @@ from support.memfiles import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.router.links.transport import Transport
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
 from lvskeeper.kernel.netlink.rtnetlink_codec import Link, PresentAddress
 from lvskeeper.units import parse_address
 

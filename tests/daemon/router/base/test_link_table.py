@@ -2,7 +2,7 @@
 
 import pytest
 
-from lvskeeper.daemon.router.tracking.link_table import LinkTable
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 
 

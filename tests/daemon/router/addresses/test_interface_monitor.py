@@ -23,10 +23,11 @@ from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Rules
-from lvskeeper.daemon.router.driver import VrrpDriver
-from lvskeeper.daemon.router.instance import InstanceRuntime
-from lvskeeper.daemon.router.tracking import interface_monitor as guard_module
-from lvskeeper.daemon.router.tracking.interface_monitor import ADDRESS_LOSS_DELAY, InterfaceMonitor
+from lvskeeper.daemon.router.addresses import interface_monitor as guard_module
+from lvskeeper.daemon.router.addresses.interface_monitor import ADDRESS_LOSS_DELAY, InterfaceMonitor
+from lvskeeper.daemon.router.base.component import Shared
+from lvskeeper.daemon.router.vrrp.garp_sender import GarpSender
+from lvskeeper.daemon.router.vrrp.listener import Listener
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacSpec
 from lvskeeper.kernel.netlink.channel import NETLINK_ROUTE, KernelSocket
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
@@ -75,7 +76,7 @@ class CutSocket:
 
 
 @dataclass
-class Router:
+class Router(Listener):
     """A shell and a guard with one instance, and what became of them."""
 
     host: Namespace
@@ -90,15 +91,17 @@ class Router:
         asyncio.get_running_loop().set_exception_handler(
             lambda _, context: self.broken.append(str(context.get("exception")))
         )
-        self.driver = VrrpDriver(self.events.append, self, lambda: 0.0)
-        self.guard = InterfaceMonitor(self.driver, self.run_dir)
+        self.shared = Shared(self.events.append, print, self.run_dir)
+        self.driver, self.instances = self.shared.driver, self.shared.instances
+        self.guard = InterfaceMonitor(self.shared)
+        self.driver.set_listeners([self.guard, self])
 
     def begin(self, config: InstanceConfig) -> None:
-        self.guard.prepare(RouterSpec(instances=(config,)))
-        configs = [self.guard.resolve(config)]
-        faults = self.guard.faults(configs)
-        self.driver.begin(configs, (), dict(self.guard.statuses()), faults)
-        self.guard.survey(self.driver.begin_turn())
+        spec = RouterSpec(instances=(config,))
+        self.guard.before_instances(spec)
+        faults = {config.spec.key: self.guard.initial_faults(config)}
+        self.driver.begin(spec, [self.guard.resolve(config)], self.guard.statuses(), faults)
+        self.guard.after_instances(spec, None)
         self.driver.start()
 
     def has_reported(self, kind: type[Event]) -> bool:
@@ -106,34 +109,19 @@ class Router:
 
     def record_announcements(self, monkeypatch: pytest.MonkeyPatch) -> list[Announcement]:
         announced: list[Announcement] = []
-        monkeypatch.setattr(self.driver.garp_sender, "announce", announced.extend)
+        monkeypatch.setattr(GarpSender, "announce", lambda _, sent: announced.extend(sent))
         return announced
 
     def has_announcements_due(self) -> bool:
         """Return whether some wait for the next turn: an advert that is due comes first."""
-        return self.driver.planner.deadline() <= time.monotonic()
+        return self.shared.announcer.deadline() <= time.monotonic()
 
     def shows(self, text: str) -> bool:
         return text in self.host.run(["ip", "address", "show", "dev", VMAC.name]).stdout
 
-    def hold(self, runtime: InstanceRuntime) -> None:
-        self.guard.vips.hold(runtime)
-
-    def release(self, runtime: InstanceRuntime) -> None:
-        self.guard.vips.release(runtime)
-
-    def on_state(self, _: InstanceRuntime, change: fx.StateChanged) -> None:
-        self.changes.append(change)
-
-    def on_group(self, change: fx.GroupChanged) -> None: ...
-
-    def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None: ...
-
-    def on_other_addresses(self, runtime) -> None: ...
-
-    def on_other_vrid(self, wire, packet) -> None: ...
-
-    def on_tick(self, now: float) -> None: ...
+    def on_effect(self, _runtime, effect):
+        if isinstance(effect, fx.StateChanged):
+            self.changes.append(effect)
 
 
 def config() -> InstanceConfig:
@@ -173,7 +161,7 @@ async def test_a_vmac_that_cannot_be_mended_at_once_is_mended_at_the_next_upkeep
         assert it.broken == []
         assert not it.shows(",UP")
         it.line.cut = False
-        it.guard.upkeep()
+        it.guard.upkeep(time.monotonic())
         assert it.shows(",UP")
         assert it.shows("192.0.2.100/32")
 
@@ -188,13 +176,13 @@ async def test_what_cannot_be_held_at_a_take_over_is_held_at_the_next_upkeep(
         it.line.cut = True
         await until(lambda: it.has_reported(VipRefused) or it.broken)
         assert it.broken == []
-        assert it.driver.state(one.spec.key) is State.MASTER
+        assert it.instances.state(one.spec.key) is State.MASTER
         assert not it.shows("192.0.2.100/32")
         await until(lambda: not it.has_announcements_due())
         it.line.cut = False
         announced = it.record_announcements(monkeypatch)
         time.sleep(stall)  # noqa: ASYNC251 - this is the stall
-        it.guard.upkeep()
+        it.guard.upkeep(time.monotonic())
         assert it.shows("192.0.2.100/32")
         assert announced or it.has_announcements_due()
         await until(lambda: announced)
@@ -208,10 +196,10 @@ async def test_an_upkeep_before_the_notification_of_a_take_over_announces_nothin
         it.begin(one)
         # The kernel reports a new IPv6 address a moment after it has accepted it.
         monkeypatch.setattr(RouteMonitor, "drain", lambda _: [])
-        await until(lambda: it.driver.state(one.spec.key) is State.MASTER)
+        await until(lambda: it.instances.state(one.spec.key) is State.MASTER)
         await until(lambda: not it.has_announcements_due())
         announced = it.record_announcements(monkeypatch)
-        it.guard.upkeep()
+        it.guard.upkeep(time.monotonic())
         assert announced == []
         assert not it.has_announcements_due()
 
@@ -222,7 +210,7 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
     async with router(tmp_path, monkeypatch) as it:
         one = config()
         it.begin(one)
-        await until(lambda: it.driver.state(one.spec.key) is State.MASTER)
+        await until(lambda: it.instances.state(one.spec.key) is State.MASTER)
         own, before = f"192.0.2.1/24 dev {DEVICE}", len(it.changes)
         for meanwhile in ((), (), (f"link set {DEVICE} mtu 1400",)):
             it.host.ip(f"address delete {own}", *meanwhile)
@@ -231,7 +219,7 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
             await asyncio.sleep(2 * ADDRESS_LOSS_DELAY)
         assert it.changes[before:] == []
         it.host.ip(f"address delete {own}")
-        await until(lambda: it.driver.state(one.spec.key) is State.FAULT)
+        await until(lambda: it.instances.state(one.spec.key) is State.FAULT)
 
 
 async def test_a_flapping_link_counts_as_up_when_its_wait_is_over(
@@ -245,7 +233,7 @@ async def test_a_flapping_link_counts_as_up_when_its_wait_is_over(
 
         one = config()
         it.begin(one)
-        await until(lambda: it.driver.state(one.spec.key) is State.MASTER)
+        await until(lambda: it.instances.state(one.spec.key) is State.MASTER)
         for flaps, hold in enumerate((0.0, 1.0, 2.0)):
             it.host.ip(f"link set {DEVICE} down")
             await reported("down", flaps)

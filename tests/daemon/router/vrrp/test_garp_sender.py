@@ -9,7 +9,7 @@ from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.announce import Announcement, Place
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.daemon.router.addresses.garp_sender import GarpSender
+from lvskeeper.daemon.router.vrrp.garp_sender import GarpSender
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root

@@ -1,5 +1,8 @@
 """What an instance remembers from packet to packet."""
 
+from pathlib import Path
+
+import pytest
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.machine import effects as fx
@@ -18,8 +21,9 @@ from lvskeeper.core.vrrp.wire.validate import (
     Rules,
     received_ipv4,
 )
-from lvskeeper.daemon.router.events import event_of
-from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.router.base.component import Shared
+from lvskeeper.daemon.router.reports.effect_log import EffectLog
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import InstanceConfig
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import VrrpLowerReceived, VrrpLowerUntold
@@ -30,8 +34,10 @@ HERE = parse_address("192.0.2.1")
 
 
 def signer(source: str) -> InstanceRuntime:
-    spec = InstanceSpec(InstanceKey("eth0", 4, 51), "signed", version=2, addresses=(VIP,))
-    runtime = InstanceRuntime(
+    spec = InstanceSpec(
+        InstanceKey("eth0", 4, 51), "signed", parse_address(source), version=2, addresses=(VIP,)
+    )
+    return InstanceRuntime(
         InstanceConfig(
             spec,
             Rules(
@@ -40,12 +46,10 @@ def signer(source: str) -> InstanceRuntime:
             ),
         )
     )  # fmt: skip
-    runtime.source = parse_address(source)
-    return runtime
 
 
 def sent(runtime: InstanceRuntime) -> Received:
-    ((destination, packet),) = runtime.messages(100, 0.0)
+    ((destination, packet),) = runtime.encoder.messages(runtime.config.spec.source, 100, 0.0)
     assert destination == GROUP4
     received = received_ipv4(packet)
     assert isinstance(received, Received)
@@ -58,7 +62,7 @@ def test_signed_adverts_that_cross_have_the_same_number_and_count_both() -> None
         here, there = sent(one), sent(other)
         assert isinstance(one.validate(there, NO_ADDRESS, 0.0), Accepted)
         assert isinstance(other.validate(here, NO_ADDRESS, 0.0), Accepted)
-    assert one.sequence == other.sequence == 3
+    assert sent(one).auth_header.sequence == sent(other).auth_header.sequence == 4
 
 
 def test_a_signed_advert_counts_once_and_the_answer_continues_its_sequence() -> None:
@@ -74,21 +78,24 @@ def test_a_signed_advert_counts_once_and_the_answer_continues_its_sequence() -> 
     assert answer.auth_header.sequence == 6
 
 
-def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None:
+@pytest.mark.asyncio
+async def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None:
     runtime = signer("192.0.2.1")
+    log = EffectLog(Shared(print, print, Path("/run")))
     forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_COMPLAINTS)]
 
     def report() -> list[Event | None]:
         received = (fx.LowerReceived(runtime.key, source, 50) for source in forged)
-        return [event_of(effect, runtime, State.MASTER, 1.0) for effect in received]
+        return [log.event_of(runtime, effect, 1.0) for effect in received]
 
     reported = report()
     kinds = [VrrpLowerReceived] * (MAX_COMPLAINTS - 1) + [VrrpLowerUntold]
     assert [*map(type, reported[:MAX_COMPLAINTS])] == kinds
     assert reported[MAX_COMPLAINTS:] == [None] * MAX_COMPLAINTS
-    assert len(runtime.insisted) == MAX_COMPLAINTS
+    assert len(log._lower_routers[runtime.key]) == MAX_COMPLAINTS
 
-    runtime.transition(fx.StateChanged(runtime.key, State.MASTER, State.BACKUP, Cause.STALLED, 100))
+    change = fx.StateChanged(runtime.key, State.MASTER, State.BACKUP, Cause.STALLED, 100)
+    log.event_of(runtime, change, 1.0)
     assert report() == reported
 
 
@@ -106,17 +113,15 @@ def forms(runtime: InstanceRuntime) -> list[ChecksumKind]:
     """Return the form of checksum that goes to each destination."""
     return [
         kind
-        for to, message in runtime.messages(100, 0.0)
+        for to, message in runtime.encoder.messages(HERE, 100, 0.0)
         for kind in ChecksumKind
-        if summed(read_message(message), runtime.source, to, kind)
+        if summed(read_message(message), HERE, to, kind)
     ]
 
 
 def versioned(rules: Rules) -> InstanceRuntime:
     spec = InstanceSpec(InstanceKey("eth0", 4, 51), "web", version=3, addresses=(VIP,))
-    runtime = InstanceRuntime(InstanceConfig(spec, rules))
-    runtime.source = HERE
-    return runtime
+    return InstanceRuntime(InstanceConfig(spec, rules))
 
 
 def test_adverts_have_the_checksum_that_the_group_uses() -> None:

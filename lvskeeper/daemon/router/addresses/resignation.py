@@ -15,11 +15,10 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from lvskeeper.daemon.router.advert_sockets import AdvertSockets
-from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.router.vrrp.advert_sockets import AdvertSockets
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
 from lvskeeper.daemon.specs.router import InstanceConfig, Notifies
-from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.system.safe_paths import remove
 
 STATE_FILE: Final = "adverts.json"
@@ -65,11 +64,12 @@ class SavedInstances:
 def resign(configs: Iterable[InstanceConfig]) -> None:
     """Send an advert of priority 0 for each of *configs*; ignore adverts that cannot be sent."""
     runtimes = [InstanceRuntime(config) for config in configs]
-    sockets = AdvertSockets(lambda *_: 0, lambda *_: None)
+    sockets = AdvertSockets(lambda _event: None)
     try:
-        sockets.replace(runtimes)
+        sockets.replace(runtimes, lambda _socket, _receiver: 0)
         for runtime in runtimes:
-            with contextlib.suppress(OperatorError):
-                sockets.send(runtime, 0, time.time(), leaving=True)
+            source = runtime.config.spec.source
+            messages = runtime.encoder.messages(source, 0, time.time())
+            sockets.send(runtime, source, messages, leaving=True)
     finally:
         sockets.close()

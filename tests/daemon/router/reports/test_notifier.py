@@ -21,8 +21,8 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.notify.script_events import script_events
 from lvskeeper.daemon.notify.script_queue import MAX_WAITING, ScriptOutcome
-from lvskeeper.daemon.router import notifications
-from lvskeeper.daemon.router.notifications import VrrpNotifier
+from lvskeeper.daemon.router.reports import notifier as notifier_module
+from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, Notifies, RouterSpec
@@ -61,7 +61,7 @@ class Bench:
     """A notifier and its events."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(notifications, "script_events", self._keep)
+        monkeypatch.setattr(notifier_module, "script_events", self._keep)
         self.scripts: list[ScriptOutcome] = []
         self.problems: list[str] = []
         self._runner = ScriptRunner(kill_delay=0.3)
@@ -398,7 +398,7 @@ async def test_a_fifo_gets_the_owner_that_is_configured(bench: Bench, pipe: Path
 HUNG = """
 import asyncio, sys
 from functools import partial
-from lvskeeper.daemon.router.notifications import VrrpNotifier
+from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.director import Fifo
 from lvskeeper.daemon.specs.router import RouterSpec
@@ -725,7 +725,7 @@ def parent(pid: int) -> int:
 async def test_a_reader_dies_with_us(pipe: Path, tmp_path: Path, *, host_first: bool) -> None:
     code = f"""
 import asyncio
-from lvskeeper.daemon.router.notifications import VrrpNotifier
+from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.router import RouterSpec

@@ -1,38 +1,54 @@
-"""Hold packets without a connection while a take-over is in progress."""
+"""Drop packets without a connection for a moment after a take-over, so that none is reset."""
 
 import asyncio
 import contextlib
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from math import inf
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
+from lvskeeper.daemon.router.base.component import Component, Shared
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.events.event import Event
+from lvskeeper.typing_compat import override
+
+if TYPE_CHECKING:
+    from lvskeeper.core.vrrp.types import InstanceKey
 
 MIN_HOLD_INTERVAL: Final = 0.1
 """Minimum seconds between two holds, because all instances of a sync group take over together."""
 
 
 @final
-class TakeoverHold:
+class PacketHold(Component):
     """Starts the holds. A failure is reported, and VRRP continues without a hold."""
 
-    def __init__(self, emit: Callable[[Event], None]) -> None:
-        self._emit = emit
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
         self._seconds = 0.0
-        self._begun = -inf
+        self._begun_at = -inf
         self._thread: ThreadPoolExecutor | None = None
+        self._installed: Final[set[InstanceKey]] = set()
 
-    def set_duration(self, seconds: float) -> None:
-        """Set the length of a hold in *seconds*; 0 disables it."""
-        self._seconds = seconds
-        if seconds and self._thread is None:
+    @override
+    def before_instances(self, spec: RouterSpec) -> None:
+        self._seconds = spec.hold
+        if spec.hold and self._thread is None:
             # Start the thread now: at a take-over, that would delay the addresses.
             self._thread = ThreadPoolExecutor(1, "hold")
             self._thread.submit(int)
+
+    @override
+    def install(self, runtime: InstanceRuntime) -> None:
+        if runtime.key not in self._installed:  # else it only restores lost addresses
+            self._installed.add(runtime.key)
+            self.begin(self._loop.time())
+
+    @override
+    def release(self, runtime: InstanceRuntime) -> None:
+        self._installed.discard(runtime.key)
 
     def begin(self, now: float) -> None:
         """Start a hold in a thread, so that it is active when the first packets arrive.
@@ -40,10 +56,10 @@ class TakeoverHold:
         The kernel delays this nftables transaction while the IPVS process runs its own, which takes
         60 ms with 5,000 services.
         """
-        if not self._seconds or now - self._begun < MIN_HOLD_INTERVAL:
+        if not self._seconds or now - self._begun_at < MIN_HOLD_INTERVAL:
             return
-        self._begun = now
-        turned = asyncio.get_running_loop().run_in_executor(self._thread, _turn_on, self._seconds)
+        self._begun_at = now
+        turned = self._loop.run_in_executor(self._thread, _turn_on, self._seconds)
         turned.add_done_callback(self._on_turned)
 
     def _on_turned(self, turned: asyncio.Future[None]) -> None:

@@ -1,18 +1,22 @@
-"""Reports links and adverts that are silent: as problems, as events, and for ``explain``."""
+"""Runs ``watch_links``, and reports the links and adverts that are silent."""
 
 from collections.abc import Iterator
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
+from msgspec.structs import replace
+
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.daemon.router.driver import VrrpDriver
+from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shared
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events import links as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.observe.views.router import LinkView
+from lvskeeper.observe.views.router import InstanceView, LinkView, RouterView
+from lvskeeper.typing_compat import override
 from lvskeeper.units import format_address, format_duration
 
 if TYPE_CHECKING:
@@ -35,33 +39,58 @@ class _Finding(NamedTuple):
 
 
 @final
-class Silence:
+class SilentLinks(Component):
     """Finds what is silent; without ``watch_links``, only in sync groups."""
 
-    def __init__(self, driver: VrrpDriver) -> None:
-        self._driver: Final = driver
-        self.heartbeats: Heartbeats | None = None
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
+        self._shared: Final = shared
+        self._heartbeats: Heartbeats | None = None
         self._findings: dict[object, _Finding] = {}
         self._waiting: set[InstanceKey] = set()
         """The members of sync groups that lacked adverts at the last update."""
 
     @property
     def _watch(self) -> "LinkWatch | None":
-        return self.heartbeats.watch if self.heartbeats else None
+        return self._heartbeats.watch if self._heartbeats else None
 
-    @property
+    @override
+    def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
+        if spec.watch is not None and self._heartbeats is None:
+            from lvskeeper.daemon.router.links.heartbeats import Heartbeats
+
+            self._heartbeats = Heartbeats(self._shared)
+        if self._heartbeats is not None:
+            self._heartbeats.configure(spec)
+
+    @override
+    def upkeep(self, now: float) -> None:
+        if self._heartbeats is not None:
+            self._heartbeats.upkeep()
+        self._update(now)
+
+    @override
+    def close(self) -> None:
+        if self._heartbeats is not None:
+            self._heartbeats.leave()
+
+    @override
     def problems(self) -> Iterator[ProblemView]:
-        """The problems of the last update."""
         return (finding.problem for finding in self._findings.values())
 
-    def lacks_adverts(self, key: InstanceKey) -> bool:
-        """Return whether the adverts of the master do not reach the instance *key*."""
-        return key in self._findings
+    @override
+    def describe(self, view: RouterView) -> RouterView:
+        return replace(view, links=self._view_links(view.taken))
 
-    def update(self, now: float) -> None:
+    @override
+    def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
+        notes = tuple(self._notes(key, now))
+        return replace(view, lacks_adverts=key in self._findings, link_notes=notes)
+
+    def _update(self, now: float) -> None:
         """Report what has begun or ended."""
         found: dict[object, _Finding] = {**dict(self._in_groups())}
-        if self.heartbeats is not None and (problem := self.heartbeats.problem) is not None:
+        if self._heartbeats is not None and (problem := self._heartbeats.problem) is not None:
             found[problem.text] = _Finding(problem, UpkeepFailed(problem.text, problem.hint))
         if (watch := self._watch) is not None:
             found.update(self._of_links(watch, now))
@@ -69,15 +98,15 @@ class Silence:
         before, self._findings = self._findings, found
         for key, finding in before.items():
             if key not in found and finding.ended is not None:
-                self._driver.emit(finding.ended)
+                self._emit(finding.ended)
         for key, finding in found.items():
             if key not in before or before[key].began != finding.began:
-                self._driver.emit(finding.began)
+                self._emit(finding.began)
 
     def _in_groups(self) -> Iterator[tuple[InstanceKey, _Finding]]:
         """Yield the members that receive no adverts while another member does."""
-        before, self._waiting, runtimes = self._waiting, set(), self._driver.runtimes
-        for group in self._driver.core.groups.values():
+        before, self._waiting, runtimes = self._waiting, set(), self._instances.runtimes
+        for group in self._instances.groups.values():
             if group.state is not State.BACKUP:
                 continue
             last = {member: runtimes[member.key].last_advert_at for member in group.members}
@@ -91,13 +120,13 @@ class Silence:
                         yield member.key, self._missing_adverts(member.key, why)
 
     def _of_copies(self, watch: "LinkWatch", now: float) -> Iterator[tuple[object, _Finding]]:
-        for key, instance in self._driver.core.instances.items():
+        for key, instance in self._instances.machines.items():
             node = watch.copies.only_copies(key, instance.master_interval, now)
             if node is not None and (name := watch.spec.names.get(node)):
                 yield key, self._missing_adverts(key, f"the heartbeats of {name} bring copies")
 
     def _missing_adverts(self, key: InstanceKey, why: str) -> _Finding:
-        name, where = self._driver.runtimes[key].name, key.interface or "any interface"
+        name, where = self._instances.runtimes[key].name, key.interface or "any interface"
         text = f"instance {name} receives no adverts on {where}, although {why}"
         return _Finding(
             ProblemView(text, _CHECK_FILTERS, name, keyword="adverts"),
@@ -118,7 +147,7 @@ class Silence:
                         events.VrrpLinkBack(link.name, name),
                     )  # fmt: skip
 
-    def links(self, now: float) -> tuple[LinkView, ...]:
+    def _view_links(self, now: float) -> tuple[LinkView, ...]:
         """Return the state of each watched link."""
         if (watch := self._watch) is None:
             return ()
@@ -133,7 +162,7 @@ class Silence:
             for link in watch.links.values()
         )
 
-    def notes(self, key: InstanceKey, now: float) -> Iterator[str]:
+    def _notes(self, key: InstanceKey, now: float) -> Iterator[str]:
         """Yield what ``watch_links`` knows about the instance *key*."""
         if (watch := self._watch) is None or (evidence := watch.evidence.get(key)) is None:
             return
@@ -161,7 +190,7 @@ class Silence:
 
     def _no_heartbeats(self, name: str, now: float) -> str:
         cause = "it is down, runs keepalived or an older lvskeeper, or lacks the keyword"
-        if self.heartbeats is not None and now - self.heartbeats.unsigned_at < REPORT_DELAY:
+        if self._heartbeats is not None and now - self._heartbeats.unsigned_at < REPORT_DELAY:
             cause += "; heartbeats with another token have arrived"
         return f"no heartbeat comes from {name}, so VRRP alone decides: {cause}"
 

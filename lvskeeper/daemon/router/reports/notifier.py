@@ -1,4 +1,4 @@
-"""Report transitions of instances and groups by script, named pipe, mail and log event."""
+"""Report transitions of instances and groups by script, named pipe and mail."""
 
 from collections.abc import Callable
 from typing import Final, Literal, TypeAlias, assert_never, final
@@ -8,22 +8,18 @@ from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.states import Cause, State
-from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY
 from lvskeeper.daemon.notify.fifos import Fifos
 from lvskeeper.daemon.notify.script_events import script_events, waiting_event
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
 from lvskeeper.daemon.notify.vrrp_text import alert, state_line
-from lvskeeper.daemon.router.instance import InstanceRuntime
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import Notifies, RouterSpec
-from lvskeeper.daemon.tracking import events as news
 from lvskeeper.observe.events import notify as notify_events
-from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.units import format_duration
 
 Kind: TypeAlias = Literal["INSTANCE", "GROUP"]
 
@@ -261,42 +257,3 @@ class VrrpNotifier:
     def _on_script(self, outcome: ScriptOutcome) -> None:
         for event in script_events(outcome):
             self._emit(event)
-
-    def on_track(self, item: news.TrackNews) -> None:  # noqa: C901 - one case a kind of news
-        """Report an event of a tracker."""
-        match item:
-            case news.ScriptTurned(name, well, end):
-                detail = ": ".join(filter(None, (str(end), end.output)))
-                self._report_track(TrackKind.SCRIPT, name, "well" if well else "failed", detail)
-            case news.ScriptEndChanged(name, before, end):
-                self._report_track(TrackKind.SCRIPT, name, "", f"now {end}, before {before}")
-            case news.ScriptSkipped(name, seconds, started):
-                what = "still runs" if started else "is still to be started"
-                detail = f"{what} after {format_duration(seconds)}; not started again"
-                self._report_problem(TrackKind.SCRIPT, name, detail)
-            case news.ScriptUnstarted(name, reason):
-                self._report_problem(TrackKind.SCRIPT, name, f"could not be started: {reason}")
-            case news.ScriptHostLost(reason):
-                self._emit(vrrp_events.TrackProblem("all scripts", f"started again: {reason}"))
-            case news.FileChanged(name, old, new):
-                self._report_track(TrackKind.FILE, name, str(new), f"was {old}")
-            case news.FileUnwatched(name, path, reason):
-                detail = f"{path} cannot be watched, and is looked at once a second: {reason}"
-                self._report_problem(TrackKind.FILE, name, detail)
-            case news.FileUnwritten(name, path, reason):
-                detail = f"{path} cannot be written: {reason}"
-                self._report_problem(TrackKind.FILE, name, detail)
-            case news.QuorumTurned(name, gained, count):
-                status = "well" if gained else "failed"
-                self._report_track(TrackKind.PROCESS, name, status, f"{count} processes")
-            case news.ProcessesPolled(reason):
-                detail = f"counted once a second: {reason}"
-                self._emit(vrrp_events.TrackProblem("all processes", detail))
-            case _:
-                assert_never(item)
-
-    def _report_track(self, kind: TrackKind, name: str, status: str, detail: str) -> None:
-        self._emit(vrrp_events.TrackChanged(str(TrackId(kind, name)), status, detail))
-
-    def _report_problem(self, kind: TrackKind, name: str, detail: str) -> None:
-        self._emit(vrrp_events.TrackProblem(str(TrackId(kind, name)), detail))

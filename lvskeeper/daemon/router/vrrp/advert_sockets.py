@@ -3,18 +3,19 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.machine.timers import LOWEST
-from lvskeeper.core.vrrp.wire.packet import AH, VRRP, without_vrid
+from lvskeeper.core.vrrp.wire.packet import AH, VRRP
 from lvskeeper.core.vrrp.wire.peer_message import summed
-from lvskeeper.daemon.router.instance import InstanceRuntime, SocketKey
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
 from lvskeeper.kernel.network.multicast_groups import joined_groups
 from lvskeeper.kernel.network.vrrp_socket import Membership, Receiver, Sender, SignedSender
+from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.events.vrrp import VrrpSocketFailed
 from lvskeeper.units import Address
 
 BUSY_RATE: Final = 1000
@@ -23,6 +24,18 @@ BATCH_DELAY: Final = 0.002
 """Seconds between two batches. A take-over can be this much later, but never earlier."""
 MIN_BATCHED_INTERVAL: Final = 0.1
 """Seconds. With a shorter advert interval, that delay would matter."""
+
+Reader: TypeAlias = Callable[[SocketKey, Receiver], int]
+"""Reads the waiting packets, and returns their number."""
+
+
+@final
+class SendResult(NamedTuple):
+    """The result of sending an advert to all its destinations."""
+
+    failure: OperatorError | None
+    has_left: bool
+    """Whether it could be sent to at least one destination."""
 
 
 @final
@@ -83,61 +96,57 @@ class _SocketPair:
 class AdvertSockets:
     """The open sockets of all instances; :meth:`repair` opens those that are missing."""
 
-    def __init__(
-        self,
-        on_readable: Callable[[SocketKey, Receiver], int],
-        on_failure: Callable[[SocketKey, OperatorError], None],
-    ) -> None:
-        """*on_readable* reads the waiting packets, and returns their number."""
-        self._on_readable = on_readable
-        self._on_failure = on_failure
+    def __init__(self, emit: Callable[[Event], None]) -> None:
+        self._emit: Final = emit
+        self._on_readable: Reader = lambda _socket, _receiver: 0
         self._loop = asyncio.get_running_loop()
         self._needs: dict[SocketKey, SocketNeed] = {}
-        self._advert_sockets: dict[SocketKey, _SocketPair] = {}
+        self._pairs: dict[SocketKey, _SocketPair] = {}
         self._busy: set[SocketKey] = set()
         self.failures: Final[dict[SocketKey, OperatorError]] = {}
         """Why sockets cannot be opened although their interface exists."""
 
-    def replace(self, runtimes: Iterable[InstanceRuntime]) -> None:
+    def replace(self, runtimes: Iterable[InstanceRuntime], on_readable: Reader) -> None:
         """Open the sockets that *runtimes* need, and close all others."""
+        self._on_readable = on_readable
         below: dict[SocketKey, str] = {}
         groups: dict[SocketKey, set[Address]] = {}
         signed: set[SocketKey] = set()
         intervals: dict[SocketKey, list[float]] = {}
         for runtime in runtimes:
-            key = runtime.wire
+            key = runtime.socket_key
             intervals.setdefault(key, []).append(runtime.config.spec.interval)
-            groups.setdefault(key, set()).update(runtime.groups)
+            groups.setdefault(key, set()).update(runtime.encoder.groups)
             if key.device != runtime.key.interface:
                 below[key] = runtime.key.interface
-            if runtime.signed:
+            if runtime.encoder.signed:
                 signed.add(key)
         self._busy = {key for key, found in intervals.items() if _is_busy(found)}
         self._needs = {
             key: SocketNeed(tuple(sorted(found)), key in signed, below.get(key, ""))
             for key, found in groups.items()
         }
-        for key in [*self._advert_sockets]:
-            if self._needs.get(key) != self._advert_sockets[key].need:
+        for key in [*self._pairs]:
+            if self._needs.get(key) != self._pairs[key].need:
                 self.drop(key)
         self.repair()
 
     def repair(self) -> None:
         """Open the sockets that are missing, or that have lost their interface or a group."""
-        families = {key.family for key, wire in self._advert_sockets.items() if wire.need.groups}
+        families = {key.family for key, pair in self._pairs.items() if pair.need.groups}
         joined = {family: joined_groups(family) for family in families}
         # Close all stale sockets first: closing an old socket would end a new one's group
         # membership.
-        for key, wire in [*self._advert_sockets.items()]:
-            if not wire.present() or wire.has_lost_group(joined.get(key.family, {})):
+        for key, pair in [*self._pairs.items()]:
+            if not pair.present() or pair.has_lost_group(joined.get(key.family, {})):
                 self.drop(key)
         for key, need in self._needs.items():
-            if key not in self._advert_sockets:
+            if key not in self._pairs:
                 self._open(key, need)
 
     def _open(self, key: SocketKey, need: SocketNeed) -> None:
         try:
-            wire = self._advert_sockets[key] = _SocketPair(key, need)
+            pair = self._pairs[key] = _SocketPair(key, need)
         except InterfaceGoneError:
             self.failures.pop(key, None)  # reported as a missing link
             return
@@ -145,120 +154,99 @@ class AdvertSockets:
             known = self.failures.get(key)
             self.failures[key] = error
             if known is None or known.message != error.message:
-                self._on_failure(key, error)
+                self._emit(VrrpSocketFailed(key.device or "any", error.message, error.hint))
             return
         self.failures.pop(key, None)
-        for receiver in wire.receivers:
-            self._loop.add_reader(receiver.fileno(), self._read, key, wire, receiver)
+        for receiver in pair.receivers:
+            self._loop.add_reader(receiver.fileno(), self._read, key, pair, receiver)
 
-    def _read(self, key: SocketKey, wire: _SocketPair, receiver: Receiver) -> None:
+    def _read(self, key: SocketKey, pair: _SocketPair, receiver: Receiver) -> None:
         self._on_readable(key, receiver)
-        if key in self._busy and self._advert_sockets.get(key) is wire:
+        if key in self._busy and self._pairs.get(key) is pair:
             self._loop.remove_reader(receiver.fileno())
-            self._loop.call_later(BATCH_DELAY, self._read_batch, key, wire, receiver)
+            self._loop.call_later(BATCH_DELAY, self._read_batch, key, pair, receiver)
 
-    def _read_batch(self, key: SocketKey, wire: _SocketPair, receiver: Receiver) -> None:
+    def _read_batch(self, key: SocketKey, pair: _SocketPair, receiver: Receiver) -> None:
         """Read what has arrived meanwhile; after an empty batch, wait for the next packet again."""
-        if self._advert_sockets.get(key) is wire and self._on_readable(key, receiver):
-            self._loop.call_later(BATCH_DELAY, self._read_batch, key, wire, receiver)
-        elif self._advert_sockets.get(key) is wire:  # the reading may have closed it
-            self._loop.add_reader(receiver.fileno(), self._read, key, wire, receiver)
+        if self._pairs.get(key) is pair and self._on_readable(key, receiver):
+            self._loop.call_later(BATCH_DELAY, self._read_batch, key, pair, receiver)
+        elif self._pairs.get(key) is pair:  # the reading may have closed it
+            self._loop.add_reader(receiver.fileno(), self._read, key, pair, receiver)
 
     def drop(self, key: SocketKey) -> None:
         """Close the sockets of *key*; :meth:`repair` opens them again."""
-        wire = self._advert_sockets.pop(key, None)
-        if wire is None:
+        pair = self._pairs.pop(key, None)
+        if pair is None:
             return
-        for receiver in wire.receivers:
+        for receiver in pair.receivers:
             self._loop.remove_reader(receiver.fileno())
-        wire.close()
+        pair.close()
 
     def receivers(self) -> list[tuple[SocketKey, Receiver]]:
         """Return all open receivers."""
-        return [
-            (key, receiver)
-            for key, wire in self._advert_sockets.items()
-            for receiver in wire.receivers
-        ]
+        return [(key, receiver) for key, pair in self._pairs.items() for receiver in pair.receivers]
 
-    def send(self, runtime: InstanceRuntime, priority: int, wall: float, *, leaving: bool) -> None:
-        """Send an advert to all destinations of *runtime*; raise :class:`OperatorError` on failure.
+    def send(
+        self,
+        runtime: InstanceRuntime,
+        source: Address,
+        messages: Iterable[tuple[Address, bytes]],
+        *,
+        leaving: bool,
+    ) -> SendResult:
+        """Send each of the *messages* of *runtime* to its destination.
 
         If one unicast peer cannot be reached, the others still get the advert. The last advert of a
         master that is *leaving* may have a source address that was already removed. The link-local
         source of a virtual device may belong to the interface below.
         """
-        runtime.usual, messages = None, [*runtime.messages(priority, wall)]
-        self._send(runtime, messages, leaving=leaving)
-        varies = runtime.signed or runtime.config.rules.hmac is not None
-        if len(messages) == 1 and runtime.key.family == 4 and not (leaving or varies):
-            runtime.usual = priority, runtime.source, *messages[0]
-
-    def repeat(self, runtime: InstanceRuntime, priority: int) -> bool:
-        """Resend the cached advert if it still applies; return whether it was sent."""
-        wire = self._advert_sockets.get(runtime.wire)
-        if runtime.usual is None or wire is None:
-            return False
-        last_priority, source, destination, message = runtime.usual
-        if last_priority != priority or source != runtime.source:
-            return False
-        try:
-            wire.sender.send(message, source, destination, runtime.ttl)
-        except OperatorError:
-            return False
-        runtime.cut_off = False
-        return True
-
-    def send_report(self, runtime: InstanceRuntime, source: Address, message: bytes) -> None:
-        """Send a message that is no advert to the peers that can be reached."""
-        wire = self._advert_sockets.get(runtime.wire)
-        if wire is None:
-            return
-        borrowed = wire.reporter is not wire.sender
-        for destination in runtime.destinations:
-            # An error here also stops adverts, and is reported for them.
-            with contextlib.suppress(OperatorError):
-                data = summed(message, source, destination, runtime.checksum)
-                wire.reporter.send(data, source, destination, runtime.ttl, transparent=borrowed)
-
-    def can_send(self, runtime: InstanceRuntime, wall: float) -> bool:
-        """Return whether adverts can be sent, using a test packet that all routers ignore."""
-        messages = (
-            (destination, without_vrid(message, signed=runtime.signed))
-            for destination, message in runtime.messages(LOWEST, wall)
-        )
-        with contextlib.suppress(OperatorError):
-            self._send(runtime, messages, leaving=True)
-        return not runtime.cut_off
-
-    def _send(
-        self, runtime: InstanceRuntime, messages: Iterable[tuple[Address, bytes]], *, leaving: bool
-    ) -> None:
-        key = runtime.wire
-        wire = self._advert_sockets.get(key)
-        runtime.cut_off = True
-        if wire is None:
-            raise InterfaceGoneError(key.device)
+        key, encoder = runtime.socket_key, runtime.encoder
+        pair = self._pairs.get(key)
+        if pair is None:
+            return SendResult(InterfaceGoneError(key.device), has_left=False)
         failure: OperatorError | None = None
+        has_left = False
         borrowed = leaving or (key.family == 6 and key.device != runtime.key.interface)
         for destination, message in messages:
             try:
-                if wire.signed is not None and runtime.signed:
-                    wire.signed.send(message)
+                if pair.signed is not None and encoder.signed:
+                    pair.signed.send(message)
                 else:
-                    wire.sender.send(
-                        message, runtime.source, destination, runtime.ttl, transparent=borrowed
+                    pair.sender.send(
+                        message, source, destination, encoder.ttl, transparent=borrowed
                     )
             except OperatorError as error:
                 failure = failure or error
             else:
-                runtime.cut_off = False
-        if failure is not None:
-            raise failure
+                has_left = True
+        return SendResult(failure, has_left)
+
+    def send_quickly(self, runtime: InstanceRuntime, source: Address, priority: int) -> bool:
+        """Send an advert of the usual kind; return False if it needs :meth:`send`."""
+        pair, encoder = self._pairs.get(runtime.socket_key), runtime.encoder
+        if pair is None or (message := encoder.only_message(source, priority)) is None:
+            return False
+        try:
+            pair.sender.send(message, source, encoder.destinations[0], encoder.ttl)
+        except OperatorError:
+            return False
+        return True
+
+    def send_report(self, runtime: InstanceRuntime, source: Address, message: bytes) -> None:
+        """Send a message that is no advert to the peers that can be reached."""
+        pair, encoder = self._pairs.get(runtime.socket_key), runtime.encoder
+        if pair is None:
+            return
+        borrowed = pair.reporter is not pair.sender
+        for destination in encoder.destinations:
+            # An error here also stops adverts, and is reported for them.
+            with contextlib.suppress(OperatorError):
+                data = summed(message, source, destination, encoder.checksum)
+                pair.reporter.send(data, source, destination, encoder.ttl, transparent=borrowed)
 
     def close(self) -> None:
         """Close all sockets."""
-        for key in [*self._advert_sockets]:
+        for key in [*self._pairs]:
             self.drop(key)
         self._needs.clear()
 

@@ -1,0 +1,1 @@
+"""What operators and their scripts learn of transitions."""

@@ -1,0 +1,41 @@
+"""The priority, the processors and the locked memory of the router process."""
+
+from collections.abc import Iterable
+from typing import Final, final
+
+from lvskeeper.daemon.router.base.component import Component, Shared
+from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
+from lvskeeper.daemon.specs.router import RouterSpec
+from lvskeeper.kernel.system.scheduling import set_scheduling
+from lvskeeper.observe.events.vrrp import SchedulingFailed
+from lvskeeper.observe.status.problems import ProblemEvent
+from lvskeeper.typing_compat import override
+
+
+@final
+class Scheduling(Component):
+    """Applies the settings; the router continues if the kernel refuses some."""
+
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
+        self._refused: Final = ReportedProblems[SchedulingFailed]()
+
+    @override
+    async def prepare(self, spec: RouterSpec) -> None:
+        wanted = spec.scheduling
+        refusals = set_scheduling(
+            rr_priority=wanted.rr_priority,
+            nice=wanted.nice,
+            lock_memory=wanted.lock_memory,
+            cpus=wanted.cpus,
+            rttime=wanted.rttime,
+        )
+        found = {
+            refusal.what: SchedulingFailed(refusal.what, refusal.reason) for refusal in refusals
+        }
+        for event in self._refused.update("scheduling", found):
+            self._emit(event)
+
+    @override
+    def problems(self) -> Iterable[ProblemEvent]:
+        return self._refused.current

@@ -1,0 +1,84 @@
+"""Tracked scripts, files and processes: their statuses, and their events in the log."""
+
+from collections.abc import Mapping
+from typing import Final, assert_never, final
+
+from msgspec.structs import replace
+
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
+from lvskeeper.daemon.router.base.component import Component, Shared
+from lvskeeper.daemon.specs.router import RouterSpec
+from lvskeeper.daemon.tracking import events as news
+from lvskeeper.daemon.tracking.trackers import Tracking
+from lvskeeper.observe.events import vrrp as vrrp_events
+from lvskeeper.observe.views.router import TrackView
+from lvskeeper.typing_compat import override
+from lvskeeper.units import format_duration
+
+MAX_OUTPUT: Final = 400
+"""Number of characters shown from the end of a failed script's output."""
+
+
+@final
+class Trackers(Component):
+    """Runs the trackers of the configuration."""
+
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
+        self._tracking: Final = Tracking(self._driver.on_status, self._on_news)
+
+    @override
+    async def prepare(self, spec: RouterSpec) -> None:
+        await self._tracking.replace(spec.scripts, spec.files, spec.processes)
+
+    @override
+    def statuses(self) -> Mapping[TrackId, Status]:
+        return self._tracking.statuses()
+
+    @override
+    def describe_track(self, track: TrackId, view: TrackView) -> TrackView:
+        if (end := self._tracking.failure(track)) is None:
+            return view
+        return replace(view, failure=str(end), output=end.output[-MAX_OUTPUT:])
+
+    @override
+    async def finish(self) -> None:
+        await self._tracking.close()
+
+    def _on_news(self, item: news.TrackNews) -> None:  # noqa: C901 - one case a kind of news
+        match item:
+            case news.ScriptTurned(name, well, end):
+                detail = ": ".join(filter(None, (str(end), end.output)))
+                self._report_track(TrackKind.SCRIPT, name, "well" if well else "failed", detail)
+            case news.ScriptEndChanged(name, before, end):
+                self._report_track(TrackKind.SCRIPT, name, "", f"now {end}, before {before}")
+            case news.ScriptSkipped(name, seconds, started):
+                what = "still runs" if started else "is still to be started"
+                detail = f"{what} after {format_duration(seconds)}; not started again"
+                self._report_problem(TrackKind.SCRIPT, name, detail)
+            case news.ScriptUnstarted(name, reason):
+                self._report_problem(TrackKind.SCRIPT, name, f"could not be started: {reason}")
+            case news.ScriptHostLost(reason):
+                self._emit(vrrp_events.TrackProblem("all scripts", f"started again: {reason}"))
+            case news.FileChanged(name, old, new):
+                self._report_track(TrackKind.FILE, name, str(new), f"was {old}")
+            case news.FileUnwatched(name, path, reason):
+                detail = f"{path} cannot be watched, and is looked at once a second: {reason}"
+                self._report_problem(TrackKind.FILE, name, detail)
+            case news.FileUnwritten(name, path, reason):
+                detail = f"{path} cannot be written: {reason}"
+                self._report_problem(TrackKind.FILE, name, detail)
+            case news.QuorumTurned(name, gained, count):
+                status = "well" if gained else "failed"
+                self._report_track(TrackKind.PROCESS, name, status, f"{count} processes")
+            case news.ProcessesPolled(reason):
+                detail = f"counted once a second: {reason}"
+                self._emit(vrrp_events.TrackProblem("all processes", detail))
+            case _:
+                assert_never(item)
+
+    def _report_track(self, kind: TrackKind, name: str, status: str, detail: str) -> None:
+        self._emit(vrrp_events.TrackChanged(str(TrackId(kind, name)), status, detail))
+
+    def _report_problem(self, kind: TrackKind, name: str, detail: str) -> None:
+        self._emit(vrrp_events.TrackProblem(str(TrackId(kind, name)), detail))

@@ -1,0 +1,1 @@
+"""Runs the state machines: their packets, their timer and their effects."""
