@@ -105,7 +105,7 @@ in_lab() {
         "${pytest[@]}" -o timeout=300 "${@:2}"
 }
 
-no_root() { PYTHONPATH=tests "$python" -m support.privileges; }
+no_root() { PYTHONPATH=tests "$python" -m support.harness.privileges; }
 
 # host_layer MARKS OPTION...
 host_layer() {

@@ -16,7 +16,7 @@ from lvskeeper.lab.vm.kernels import ipvs_is_here, lab_kernel
 
 # Let their assertions show the compared values, as assertions in tests do
 pytest.register_assert_rewrite("support")
-pytest_plugins = ["lanes", "tiers", "support.crashes", "support.steady_clock"]
+pytest_plugins = ["lanes", "tiers", "support.harness.crashes", "support.harness.steady_clock"]
 
 open_checkout()
 # A login may usually open 1,024 files, and some tests need more
@@ -33,7 +33,8 @@ settings.load_profile("lvskeeper")
 
 def why_not(*, root: bool, ipvs: bool) -> str:
     """Return why a test with these needs cannot run here, or nothing."""
-    from support.privileges import why_no_namespaces  # after the rewriting of assertions is on
+    # Imported here, after the rewriting of assertions is on
+    from support.harness.privileges import why_no_namespaces
 
     if (root or ipvs) and why_no_namespaces():
         return why_no_namespaces()

@@ -11,10 +11,10 @@ from multiprocessing.connection import Client, Listener
 from pathlib import Path
 from typing import Final
 
-from support.debian_box import host_release
-from support.debian_builds import CACHE, package_of
-from support.debian_disk import disk_with
-from support.debian_vm import DebianVm
+from support.package.debian_box import host_release
+from support.package.debian_builds import CACHE, package_of
+from support.package.debian_disk import disk_with
+from support.package.debian_vm import DebianVm
 
 SOCKET: Final = CACHE / "by-hand.sock"
 

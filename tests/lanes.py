@@ -25,10 +25,10 @@ from typing import Final, NoReturn, final
 import pytest
 from _pytest.runner import runtestprotocol
 from _pytest.unraisableexception import collect_unraisable
-from support.crashes import CRASHED
-from support.isolation import isolate_files, isolate_network_and_processes
-from support.privileges import why_no_namespaces
-from support.stalls import Stalls
+from support.harness.crashes import CRASHED
+from support.harness.isolation import isolate_files, isolate_network_and_processes
+from support.harness.privileges import why_no_namespaces
+from support.harness.stalls import Stalls
 
 from lvskeeper.lab.vm.kernels import inside_vm
 

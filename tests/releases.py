@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from support.clean_debian import CLONE, bootstrap, clone_into, enter
+from support.package.clean_debian import CLONE, bootstrap, clone_into, enter
 from support.paths import ROOT
 
 RELEASES: Final = ("bookworm", "trixie")
@@ -25,7 +25,7 @@ COMMANDS: Final = {
     "bench": "make bench",
     # Most users have a kernel with ip_vs. After its installations, `make test` does the same there
     # as here, and would take hours in emulation.
-    "with-ipvs": f"make ready-test && {IN_A_VM} .venv/bin/python -m support.users_machine"
+    "with-ipvs": f"make ready-test && {IN_A_VM} .venv/bin/python -m support.kernel.users_machine"
     " make demo ready-test",
 }
 OF_THE_README: Final = ("demo", "test")

@@ -5,9 +5,9 @@ import shlex
 from pathlib import Path
 
 import pytest
-from support.console import is_as_shown, steps_of
+from support.daemon.console_sessions import is_as_shown, steps_of
+from support.keepalived.take_over_commands import copy_files
 from support.paths import ROOT
-from support.take_over import copy_files
 
 from lvskeeper.cli.main import COMMANDS, build_parser, main
 from lvskeeper.config.load import load

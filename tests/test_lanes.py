@@ -30,7 +30,7 @@ def test_alone():
 STALLED = """
 import gc, time, pytest
 from pathlib import Path
-from support.stalls import Stalls
+from support.harness.stalls import Stalls
 
 def stall():
     for stalls in gc.unfreeze() or gc.get_objects():

@@ -15,8 +15,8 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
-from support.incidents import Incident
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
+from support.observe.incidents import Incident
 
 from lvskeeper.config.convert import convert, form_of, verify
 from lvskeeper.config.load import build_and_check

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.console import differences, is_as_shown, steps_of
+from support.daemon.console_sessions import differences, is_as_shown, steps_of
 from support.paths import ROOT, TESTS
 
 from lvskeeper.cli.main import COMMANDS, build_parser, main

@@ -6,7 +6,7 @@ import sys
 import time
 
 import pytest
-from support.steady_clock import loop_delays, real_time
+from support.harness.steady_clock import loop_delays, real_time
 from support.waiting import LIMIT
 
 from lvskeeper.kernel.system.older_kernels import time_since_boot
@@ -19,7 +19,7 @@ SPAN = 0.3
 
 
 async def test_a_wait_is_skipped_also_for_modules_that_import_the_clock_by_name(monkeypatch):
-    monkeypatch.setattr("support.steady_clock.LEAP", LIMIT)
+    monkeypatch.setattr("support.harness.steady_clock.LEAP", LIMIT)
     began, real_began = engine.monotonic(), real_time()
     await asyncio.sleep(LIMIT)
     assert engine.monotonic() - began == pytest.approx(LIMIT, abs=SPAN)

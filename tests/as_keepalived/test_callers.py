@@ -8,7 +8,7 @@ import sysconfig
 from pathlib import Path
 
 import pytest
-from support.keepalived_callers import OWN, PROGRAM, ROOT, SHARED
+from support.keepalived.callers import OWN, PROGRAM, ROOT, SHARED
 
 pytestmark = [
     pytest.mark.root,
@@ -31,7 +31,7 @@ def launcher(tmp_path_factory):
 def run(program, case):
     alone = ["unshare", "--mount", "--net", "--pid", "--mount-proc", "--kill-child"]
     done = subprocess.run(
-        [*alone, sys.executable, "-m", "support.keepalived_callers", program, case],
+        [*alone, sys.executable, "-m", "support.keepalived.callers", program, case],
         env={"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "tests")},
         capture_output=True, text=True, check=False, cwd="/",
     )  # fmt: skip

@@ -39,7 +39,7 @@ from bench import (
     vrrp_scale,
 )
 from bench.measure import CONSOLE, HEADING, MISSED, summary, with_console_file
-from support.keepalived_program import keepalived_version
+from support.keepalived.program import keepalived_version
 from support.paths import TESTS
 
 from lvskeeper.lab.vm.machine import Machine

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bench.measure import Row, show
 from bench.throughput import long_list
-from support.fullnat_net import empty_namespace
+from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.director.access.access_table import AccessTable, policy_of

@@ -15,8 +15,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from bench.measure import Row, cpu_of_tree, show
-from support.bfd_peers import HAS_BFDD, HAS_KEEPALIVED, Bfdd, Keepalived, Role, ending
-from support.vrrp_net import two_hosts
+from support.vrrp.bfd_peers import HAS_BFDD, HAS_KEEPALIVED, Bfdd, Keepalived, Role, ending
+from support.vrrp.two_hosts import two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.core.bfd.spec import SessionSpec

@@ -7,7 +7,7 @@ from pathlib import Path
 from bench import ipvs_tool
 from bench.measure import Row, at_once, cpu_of, middle_pair, show_confirmed
 from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, RELEASE, against_release, command_of
-from support.bigconf import generate
+from support.config.big_config import generate
 
 
 def compare(real_servers: int, rounds: int, goal: float | None = None) -> list[Row]:

@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from support.cluster_host import stand_in
+from support.pair.cluster_host import stand_in
 from support.paths import TESTS
 
 from lvskeeper.lab.cluster import CONF, VIP, Cluster, Timers

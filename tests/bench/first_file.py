@@ -15,8 +15,8 @@ import root_image
 from bench.measure import MISSED, Bound, show
 from bench.redispatch import balancer
 from bench.web_farm import WebService
-from support.dying_servers import network_of
 from support.paths import TESTS
+from support.traffic.dying_servers import network_of
 
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.vm.kernels import inside_vm

@@ -14,8 +14,8 @@ from typing import Final
 
 from bench.measure import Row, show
 from bench.throughput import MSS, WAIT_TIMEOUT, fullnat, service
-from support.flood import Kind, forged_sources, packets
-from support.xdp import receiving_xdp
+from support.kernel.xdp import receiving_xdp
+from support.traffic.flood import Kind, forged_sources, packets
 
 from lvskeeper.core.fullnat.synproxy import SynProxy
 from lvskeeper.kernel.bpf.syn_cookies import Answer, XdpCookies

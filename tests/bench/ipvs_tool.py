@@ -10,7 +10,7 @@ import tempfile
 from bench.measure import Row, at_once, cpu_of, middle_pair, show
 from bench.program import DESTINATIONS, SERVICES, namespace
 from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, RELEASE, against_release, command_of
-from support.bigtable import restore_lines
+from support.ipvs.big_table import restore_lines
 
 PYTHON = (sys.executable, "-I", "-c")
 TOOL = (

@@ -14,7 +14,7 @@ from collections.abc import Coroutine, Iterator
 from typing import Final
 
 from bench.measure import Bound, show
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.role import SWITCH_INTERVAL

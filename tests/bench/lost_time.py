@@ -32,7 +32,7 @@ from bench.lost_time_files import (
     our_conf,
 )
 from bench.measure import Bound, Row, show
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
 
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import inside, set_sysctls

@@ -11,8 +11,8 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Final, TextIO
 
-from support.fake_ipvs import FakeIpvs
-from support.table_server import TableServer
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.table_server import TableServer
 
 from lvskeeper.core.ipvs.codec.decode import read_destination
 from lvskeeper.core.ipvs.codec.encode import Command

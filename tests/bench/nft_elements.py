@@ -8,7 +8,7 @@ import resource
 from typing import Final
 
 from bench.measure import Row, alternately, show
-from support.fullnat_net import empty_namespace
+from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.kernel.nft.client import Nft
 

@@ -1,6 +1,6 @@
 """``on_memory_table.py SOCKET COMMAND ...``: any release of lvskeeper on ``bench.memory_table``.
 
-Unlike ``support.on_table`` it imports nothing early, so the start and the memory are the real ones.
+Unlike ``support.ipvs.on_table`` it imports nothing early, so the start and the memory are real.
 """
 
 import sys

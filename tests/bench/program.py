@@ -14,8 +14,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.measure import Bound, Row, cpu_of, cpu_of_tree, show, wait_until
-from support.bigconf import generate
-from support.keepalived_program import pid_files
+from support.config.big_config import generate
+from support.keepalived.program import pid_files
 from support.paths import TESTS
 
 SERVICES, DESTINATIONS = 1_000, 20

@@ -5,7 +5,7 @@ import json
 import sys
 import time
 
-from support.bigtable import big_table
+from support.ipvs.big_table import big_table
 
 from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.kernel.ipvs.client import IpvsClient

@@ -19,11 +19,11 @@ import root_image
 from bench import throughput
 from bench.fast_path import lay_cable
 from bench.measure import MISSED, Bound, Row, cpu_of_tree, show
-from support.dying_servers import Service, Visits, network_of, run_with_servers
-from support.flat_network import LIPS, real_servers
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
+from support.networks.flat_network import LIPS, real_servers
 from support.paths import TESTS
-from support.redispatch_scenarios import MAX_WAIT, START_TIMEOUT, farm, serving_farm
+from support.traffic.dying_servers import Service, Visits, network_of, run_with_servers
+from support.traffic.redispatch_scenarios import MAX_WAIT, START_TIMEOUT, farm, serving_farm
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import nginx_server

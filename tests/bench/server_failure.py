@@ -20,8 +20,8 @@ from pathlib import Path
 from threading import Thread
 from typing import Final, NamedTuple
 
-from support.flat_network import LIPS, flat_network, real_servers, server_address
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
+from support.networks.flat_network import LIPS, flat_network, real_servers, server_address
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon

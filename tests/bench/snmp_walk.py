@@ -5,7 +5,7 @@ from pathlib import Path
 
 from bench.measure import Row, show
 from bench.whole_daemon import cpu_seconds, services, tree
-from support.snmp_site import K, SnmpSite, snmp_site
+from support.observe.snmp_site import K, SnmpSite, snmp_site
 
 LIMIT = 1.5
 FILE = "global_defs {\nenable_snmp_checker\n}\n" + services(100, 10)

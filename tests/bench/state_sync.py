@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Final
 
-from support.sync_pair import (
+from support.pair.sync_pair import (
     ECHO,
     LIPS,
     LOSS,

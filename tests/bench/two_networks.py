@@ -15,8 +15,8 @@ from pathlib import Path
 
 from bench.measure import HEADING, MISSED, Bound, show
 from bench.vrrp_fast import CHECKS
-from support.two_networks import BACK, FRONT, Director, Shape, Site, two_networks
-from support.vrrp_lan import Keepalived
+from support.pair.two_networks import BACK, FRONT, Director, Shape, Site, two_networks
+from support.vrrp.lan import Keepalived
 
 from lvskeeper.core.vrrp.machine.timers import master_down_time
 

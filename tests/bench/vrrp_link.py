@@ -16,8 +16,8 @@ from struct import Struct
 from typing import TYPE_CHECKING, Final, final
 
 from bench.whole_daemon import tree
-from support.fullnat_net import namespace
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
+from support.networks.fullnat_net import namespace
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace

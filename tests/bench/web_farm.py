@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
-from support.dying_servers import Service, Visit, Visits
-from support.flat_network import real_servers
+from support.networks.flat_network import real_servers
 from support.paths import ROOT
+from support.traffic.dying_servers import Service, Visit, Visits
 from support.waiting import until
 
 from lvskeeper.lab.netns import inside

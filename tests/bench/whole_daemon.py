@@ -24,7 +24,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.measure import Row, at_once, wait_until
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
 from support.paths import ROOT, TESTS
 
 from lvskeeper.lab import netns

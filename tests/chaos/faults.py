@@ -16,11 +16,11 @@ from typing import NamedTuple
 from chaos.kernel_state import kernel_state
 from chaos.site import CLIENT, POLL, SERVERS, TEXT
 from chaos.traffic import SERVICES
-from support.bad_clients import BadClient
-from support.commands import command
-from support.flood import Flood
-from support.full_table import PROTOCOL, full_table
-from support.kernel_limits import CONNTRACK_LIMIT, lowered, without_neighbours
+from support.daemon.commands import command
+from support.kernel.full_conntrack import PROTOCOL, full_table
+from support.kernel.limits import CONNTRACK_LIMIT, lowered, without_neighbours
+from support.traffic.bad_clients import BadClient
+from support.traffic.flood import Flood
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from chaos.kernel_state import DEVICES
 from chaos.traffic import DENIED, Clients, serving
-from support.commands import command
+from support.daemon.commands import command
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

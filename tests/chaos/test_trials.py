@@ -7,7 +7,7 @@ import pytest
 from chaos.site import Site
 from chaos.traffic import GREETING
 from chaos.trials import Trials
-from support.toa import NEEDS_PROGRAMS
+from support.kernel.toa import NEEDS_PROGRAMS
 from support.waiting import LIMIT
 
 from lvskeeper.lab.netns import inside

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from support.director_site import PORTS, configuration, listening
-from support.fake_ipvs import SCHEDULERS_OF_THE_FORK, FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.supervised import Running, running
+from support.daemon.director_site import PORTS, configuration, listening
+from support.daemon.running_supervisor import Running, running
+from support.ipvs.fake_ipvs import SCHEDULERS_OF_THE_FORK, FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import wait_until
 
 from lvskeeper.cli import orders

@@ -5,8 +5,8 @@ import subprocess
 import sys
 
 import pytest
+from support.kernel.toa import NEEDS_PROGRAMS, place
 from support.paths import ROOT
-from support.toa import NEEDS_PROGRAMS, place
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.bigconf import generate
-from support.memfiles import MemoryFiles
+from support.config.big_config import generate
+from support.config.memory_files import MemoryFiles
+from support.config.random_config import TableWriter, all_of
 from support.paths import ROOT
-from support.tableconf import TableWriter, all_of
 
 from lvskeeper.cli.main import main
 from lvskeeper.config.builder.builder import build

@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from support.keepalived_dump import MISREAD, devices_of, host_with, library, own_dump, theirs
-from support.lenient import REFUSED
+from support.keepalived.compat_differences import REFUSED
+from support.keepalived.config_dump import MISREAD, devices_of, host_with, library, own_dump, theirs
 from support.paths import ROOT
 
 from lvskeeper.config.load import Loaded, load

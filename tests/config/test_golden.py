@@ -4,7 +4,7 @@ import os
 
 import pytest
 from msgspec.structs import replace
-from support.memfiles import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles, MemoryHost
 from support.paths import GOLDEN
 
 from lvskeeper.config.diagnostics.codes import Code

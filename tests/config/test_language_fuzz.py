@@ -4,7 +4,7 @@ import time
 
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
 from lvskeeper.config.diagnostics.source import Surroundings

@@ -3,7 +3,7 @@
 from ipaddress import IPv4Network
 
 import pytest
-from support.memfiles import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles, MemoryHost
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import Loaded, load

@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.differences import DIFFERENCES, Difference, page
-from support.oracle import CONFIG_ID, FIRST, Verdict, taken, theirs, write
-from support.pages import assert_section
+from support.keepalived.config_verdicts import CONFIG_ID, FIRST, Verdict, taken, theirs, write
+from support.keepalived.language_differences import DIFFERENCES, Difference, page
+from support.keepalived.manual_sections import assert_section
 
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.tree import parse_file

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import pytest
-from support.examples import line_examples
-from support.frames import frame
-from support.verdicts import COMPLAINTS, LENIENT
+from support.config.block_templates import frame
+from support.config.keyword_examples import line_examples
+from support.keepalived.value_differences import COMPLAINTS, LENIENT
 
 from lvskeeper.config.keywords.keyword import Keyword, Status
 from lvskeeper.config.keywords.table import BLOCKS

@@ -6,8 +6,8 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.oracle import CONFIG_ID
-from support.vrrp_net import two_hosts
+from support.keepalived.config_verdicts import CONFIG_ID
+from support.vrrp.two_hosts import two_hosts
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.bfd import compile_bfd

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.vrrp_site import instance
+from support.vrrp.daemon_site import instance
 
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.ipc.channel import Loaded

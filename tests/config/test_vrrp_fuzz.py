@@ -2,8 +2,8 @@
 
 from hypothesis import example, given
 from hypothesis import strategies as st
-from support.defined import with_definitions
-from support.memfiles import MemoryFiles, MemoryHost
+from support.config.definitions import with_definitions
+from support.config.memory_files import MemoryFiles, MemoryHost
 
 from lvskeeper.config.keywords.table import BLOCKS, ROOT
 from lvskeeper.config.keywords.vrrp import GLOBALS, ROOT_NAMES, TABLES

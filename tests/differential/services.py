@@ -9,7 +9,7 @@ from pathlib import Path
 from random import Random
 from typing import Final, final
 
-from support.keepalived_program import keepalived_version
+from support.keepalived.program import keepalived_version
 
 from differential.farm import BEHAVIOURS, PAGE, PORTS
 

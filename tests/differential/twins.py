@@ -14,9 +14,9 @@ from pathlib import Path
 from types import ModuleType
 from typing import Final, TypeAlias, final
 
-from support.http_servers import certificates
-from support.keepalived_dump import library
-from support.keepalived_program import pid_files
+from support.keepalived.config_dump import library
+from support.keepalived.program import pid_files
+from support.traffic.http_servers import certificates
 
 from differential import farm, lvskeeper_table
 from differential.explained import is_explained

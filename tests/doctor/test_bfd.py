@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from support.vrrp_net import HERE4, HERE6, THERE4, THERE6, inside, two_hosts
+from support.vrrp.two_hosts import HERE4, HERE6, THERE4, THERE6, inside, two_hosts
 
 from lvskeeper.core.bfd.packet import Packet, State, encode
 from lvskeeper.core.bfd.spec import SessionSpec

@@ -4,10 +4,20 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from support.dr_servers import BARE, FIREWALLED, GOOD, NARROW, NET, VIP, dr_servers, place, text
-from support.fullnat_net import namespace, run
-from support.memfiles import MemoryFiles
-from support.toa import NEEDS_PROGRAMS
+from support.config.memory_files import MemoryFiles
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import namespace, run
+from support.traffic.dr_servers import (
+    BARE,
+    FIREWALLED,
+    GOOD,
+    NARROW,
+    NET,
+    VIP,
+    dr_servers,
+    place,
+    text,
+)
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director

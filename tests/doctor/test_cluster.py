@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
-from support.cluster_nodes import certificate, make_files, spec_of
-from support.http_servers import free_port
+from support.pair.cluster_nodes import certificate, make_files, spec_of
+from support.traffic.http_servers import free_port
 
 from lvskeeper.doctor.cluster import nodes
 from lvskeeper.doctor.findings import Needs, Verdict

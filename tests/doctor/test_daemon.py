@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support.commands import command
+from support.daemon.commands import command
 from support.waiting import wait_until
 
 from lvskeeper import __version__

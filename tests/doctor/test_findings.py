@@ -13,10 +13,10 @@ from typing import Self
 
 import msgspec
 import pytest
-from support.fake_ipvs import FakeIpvs
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
+from support.ipvs.fake_ipvs import FakeIpvs
 from support.paths import ROOT
-from support.vrrp_net import DEVICE, THERE4, inside, two_hosts
+from support.vrrp.two_hosts import DEVICE, THERE4, inside, two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.config.load import load

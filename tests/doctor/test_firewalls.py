@@ -1,8 +1,8 @@
 """``doctor`` beside the firewall of the machine."""
 
 import pytest
-from support.firewalls import FIREWALLS
-from support.fullnat_net import empty_namespace, run
+from support.kernel.firewall_rule_sets import FIREWALLS
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec

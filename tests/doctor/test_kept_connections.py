@@ -1,6 +1,6 @@
 """What doctor says about the descriptors of ``keep_connection``."""
 
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director

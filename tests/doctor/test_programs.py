@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.toa import NEEDS_PROGRAMS
+from support.kernel.toa import NEEDS_PROGRAMS
 
 from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec

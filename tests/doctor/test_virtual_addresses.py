@@ -5,9 +5,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support.fullnat_net import run
-from support.memfiles import MemoryFiles
-from support.vrrp_net import DEVICE, HERE4, inside, two_hosts
+from support.config.memory_files import MemoryFiles
+from support.networks.fullnat_net import run
+from support.vrrp.two_hosts import DEVICE, HERE4, inside, two_hosts
 
 from lvskeeper.config.load import load
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress

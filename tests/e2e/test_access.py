@@ -8,9 +8,9 @@ import time
 from typing import NamedTuple
 
 import pytest
-from support.asking import family_of
-from support.cluster_nodes import make_files
-from support.flat_network import LIPS, flat_network, real_servers, server_address
+from support.networks.flat_network import LIPS, flat_network, real_servers, server_address
+from support.pair.cluster_nodes import make_files
+from support.traffic.single_requests import family_of
 from support.waiting import wait_until
 
 from lvskeeper.cli.main import main

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.commands import output
-from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, PROMPT, THEIRS, wait_until
-from support.vrrp_site import VIP, Site, instance, site
+from support.daemon.commands import output
+from support.harness.stories import Story, side_by_side
+from support.vrrp.daemon_site import VIP, Site, instance, site
+from support.vrrp.lan import OWN, PROMPT, THEIRS, wait_until
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.units import parse_address

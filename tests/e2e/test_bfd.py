@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from support.bfd_peers import Role, ending
-from support.vrrp_net import HERE4, THERE4, two_hosts
+from support.vrrp.bfd_peers import Role, ending
+from support.vrrp.two_hosts import HERE4, THERE4, two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.core.bfd.spec import SessionSpec

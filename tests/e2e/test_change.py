@@ -16,7 +16,7 @@ from random import Random
 from typing import Final
 
 import pytest
-from support.changes import Model, Place, Table
+from support.config.random_changes import Model, Place, Table
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.clients.traffic import Traffic

@@ -21,7 +21,7 @@ from typing import Final, final
 
 import pytest
 from scapy.layers.dns import DNS
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import Final
 
 import pytest
-from support.asking import ask
-from support.load import Load
+from support.traffic.load import Load
+from support.traffic.single_requests import ask
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import nginx_server

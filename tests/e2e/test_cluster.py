@@ -1,6 +1,7 @@
 """conf/cluster: directors announce their addresses to a real router, over OSPF and BGP.
 
-IPVS is replaced (``support.cluster_host``); addresses, routes, routing daemons and BFD are real.
+IPVS is replaced (``support.pair.cluster_host``); addresses, routes, routing daemons and BFD are
+real.
 """
 
 import contextlib
@@ -12,7 +13,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 import pytest
-from support.cluster_host import stand_in
+from support.pair.cluster_host import stand_in
 from support.paths import ROOT
 from support.waiting import wait_until
 

@@ -5,7 +5,7 @@ import sys
 import time
 
 import pytest
-from support.forwarding_net import answers, ask, forwarding_network, set_up_direct
+from support.networks.forwarding_net import answers, ask, forwarding_network, set_up_direct
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import Server, start_servers

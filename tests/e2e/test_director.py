@@ -11,8 +11,8 @@ from ipaddress import ip_network
 from pathlib import Path
 
 import pytest
-from support.asking import ask
-from support.toa import NEEDS_PROGRAMS, place
+from support.kernel.toa import NEEDS_PROGRAMS, place
+from support.traffic.single_requests import ask
 
 from lvskeeper.kernel.bpf.toa_server import enable
 from lvskeeper.lab.clients.longlived import LongLived

@@ -7,15 +7,15 @@ import socket
 import time
 
 import pytest
-from support.asking import ask
-from support.commands import command
-from support.flat_network import LIPS, flat_network, real_servers, server_address
-from support.kernel_limits import (
+from support.daemon.commands import command
+from support.kernel.limits import (
     CONNTRACK_LIMIT,
     NEIGHBOUR_LIMITS,
     without_conntrack,
     without_neighbours,
 )
+from support.networks.flat_network import LIPS, flat_network, real_servers, server_address
+from support.traffic.single_requests import ask
 from support.waiting import wait_until
 
 from lvskeeper.lab.clients.survivors import Idle

@@ -7,7 +7,7 @@ differ by their ports, which are hashed, too.
 from pathlib import Path
 
 import pytest
-from support.asking import ask
+from support.traffic.single_requests import ask
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.clients.traffic import Traffic

@@ -12,8 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from chaos.traffic import GREETING, NEW_TIMEOUT, Service, visit
-from support.commands import command, output
-from support.many_networks import (
+from support.daemon.commands import command, output
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.many_networks import (
     LACKED,
     NETWORKS,
     NUMBERS,
@@ -23,7 +24,6 @@ from support.many_networks import (
     many_networks,
     vip_of,
 )
-from support.toa import NEEDS_PROGRAMS
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.client import Client

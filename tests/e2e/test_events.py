@@ -8,8 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.commands import command as run
-from support.vrrp_site import instance, site
+from support.daemon.commands import command as run
+from support.vrrp.daemon_site import instance, site
 
 pytestmark = pytest.mark.root
 

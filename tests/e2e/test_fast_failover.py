@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, THEIRS
-from support.vrrp_net import DEVICE
-from support.vrrp_site import VIP, Site, instance, site
+from support.harness.stories import Story, side_by_side
+from support.vrrp.daemon_site import VIP, Site, instance, site
+from support.vrrp.lan import OWN, THEIRS
+from support.vrrp.two_hosts import DEVICE
 from support.waiting import LIMIT
 
 pytestmark = pytest.mark.root

@@ -12,9 +12,9 @@ import time
 from pathlib import Path
 
 import pytest
-from support.commands import command
-from support.exchanges import PORT, Servers
-from support.fast_site import (
+from support.daemon.commands import command
+from support.kernel.toa import NEEDS_PROGRAMS, without_ipvs
+from support.networks.fast_path_site import (
     PLAIN,
     WAIT_TIMEOUT,
     Twins,
@@ -25,8 +25,8 @@ from support.fast_site import (
     twin_services,
     until,
 )
-from support.fullnat_net import namespace
-from support.toa import NEEDS_PROGRAMS, without_ipvs
+from support.networks.fullnat_net import namespace
+from support.traffic.checked_exchanges import PORT, Servers
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside, set_sysctls

@@ -16,8 +16,8 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from support.exchanges import PORT, Datagrams, Servers, Stream
-from support.fast_site import PLAIN, Twins, route_replies, tallies_of
+from support.networks.fast_path_site import PLAIN, Twins, route_replies, tallies_of
+from support.traffic.checked_exchanges import PORT, Datagrams, Servers, Stream
 
 from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import VIP4, VIP6

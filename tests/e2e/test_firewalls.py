@@ -15,7 +15,8 @@ from socket import AF_INET, SOCK_DGRAM, socket
 from threading import Event
 
 import pytest
-from support.firewall_services import (
+from support.kernel.firewall_rule_sets import FIREWALLS
+from support.kernel.firewall_services import (
     EVERY,
     FORWARDED,
     PLAIN,
@@ -25,7 +26,6 @@ from support.firewall_services import (
     SYSLOG,
     stopped_by,
 )
-from support.firewalls import FIREWALLS
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

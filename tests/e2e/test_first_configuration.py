@@ -5,10 +5,10 @@ import sys
 import time
 
 import pytest
-from support.console import differences, is_as_shown, steps_of
-from support.forwarding_net import answers
+from support.daemon.console_sessions import differences, is_as_shown, steps_of
+from support.networks.forwarding_net import answers
+from support.observe.scraping import get
 from support.paths import ROOT
-from support.scraping import get
 from support.waiting import PAUSE
 
 from lvskeeper.lab import netns

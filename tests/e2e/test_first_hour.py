@@ -15,11 +15,24 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.console import PROMPT, Shell, ShellError, Step, differences, is_as_shown, steps_of
-from support.fake_ipvs import FakeIpvs
-from support.keepalived_site import keepalived_site, route_back, start_server, stop_servers
+from support.daemon.console_sessions import (
+    PROMPT,
+    Shell,
+    ShellError,
+    Step,
+    differences,
+    is_as_shown,
+    steps_of,
+)
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.table_server import TableServer
+from support.keepalived.keepalived_site import (
+    keepalived_site,
+    route_back,
+    start_server,
+    stop_servers,
+)
 from support.paths import ROOT
-from support.table_server import TableServer
 from support.waiting import wait_until
 
 from lvskeeper.core.ipvs.types import (
@@ -145,7 +158,7 @@ def machine_in_memory(folder: Path) -> Iterator[Machine]:
         shutil.copy("/bin/sleep", folder / "keepalived")
         process = lab.director.popen([str(folder / "keepalived"), "1800"])
         play_keepalived()
-        command = [sys.executable, "-m", "support.on_table", str(path)]
+        command = [sys.executable, "-m", "support.ipvs.on_table", str(path)]
         yield Machine(lab.director, command, start, stop, leave)
 
 

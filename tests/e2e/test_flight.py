@@ -6,8 +6,8 @@ import time
 from pathlib import Path
 
 import pytest
-from support.commands import command
-from support.vrrp_site import instance, site
+from support.daemon.commands import command
+from support.vrrp.daemon_site import instance, site
 
 from lvskeeper.core.vrrp.recording import Kind
 from lvskeeper.core.vrrp.replay import differences, replay

@@ -6,7 +6,7 @@ import sys
 import time
 
 import pytest
-from support.forwarding_net import (
+from support.networks.forwarding_net import (
     FAR,
     VIPS,
     answers,

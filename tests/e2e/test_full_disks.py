@@ -5,8 +5,8 @@ import shutil
 import time
 
 import pytest
-from support.fullnat_net import run
-from support.joined_pair import SERVERS, STATE_SYNC, TEXT, joined_pair
+from support.networks.fullnat_net import run
+from support.pair.joined_pair import SERVERS, STATE_SYNC, TEXT, joined_pair
 from support.paths import ROOT, TESTS
 from support.waiting import wait_until
 

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterator
 
 import pytest
-from support.fullnat_kernel import README, Director, FullnatSite, fullnat_site, missing
+from support.networks.fullnat_kernel import README, Director, FullnatSite, fullnat_site, missing
 
 from lvskeeper.lab.clients.traffic import Traffic
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.asking import ask, ask_udp, family_of, fetch, icmp_witness
+from support.traffic.single_requests import ask, ask_udp, family_of, fetch, icmp_witness
 
 from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.daemon import Daemon

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.asking import ask
+from support.traffic.single_requests import ask
 
 from lvskeeper.core.fullnat.capacity import MIN_LOST
 from lvskeeper.lab.clients.longlived import connect_in

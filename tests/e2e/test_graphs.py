@@ -1,7 +1,7 @@
 """The samples for the graphs of the status page, from a real IPVS."""
 
 import pytest
-from support.keepalived_site import route_back, start_server
+from support.keepalived.keepalived_site import route_back, start_server
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.daemon.control import sampler

@@ -5,11 +5,11 @@ import statistics
 import time
 
 import pytest
-from support.joined_pair import SERVERS, TEXT, joined_pair
+from support.harness.stories import side_by_side
+from support.pair.joined_pair import SERVERS, TEXT, joined_pair
+from support.pair.two_networks import FRONT, Shape, two_networks
 from support.paths import ROOT
-from support.stories import side_by_side
-from support.two_networks import FRONT, Shape, two_networks
-from support.vrrp_lan import HAS_KEEPALIVED, Keepalived
+from support.vrrp.lan import HAS_KEEPALIVED, Keepalived
 from support.waiting import wait_until
 
 from lvskeeper.errors import ExitStatus

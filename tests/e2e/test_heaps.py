@@ -4,8 +4,8 @@ import re
 from pathlib import Path
 
 import pytest
-from support.toa import without_ipvs
-from support.vrrp_site import VIP, instance, site
+from support.kernel.toa import without_ipvs
+from support.vrrp.daemon_site import VIP, instance, site
 
 pytestmark = [pytest.mark.root, pytest.mark.cold]
 

@@ -4,9 +4,16 @@ import contextlib
 import time
 
 import pytest
-from support.forwarding_net import answers, ask
-from support.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
-from support.redispatch_scenarios import MAX_WAIT
+from support.networks.forwarding_net import answers, ask
+from support.pair.joined_pair import (
+    FIRST_CONFIGURATION,
+    SERVERS,
+    STATE_SYNC,
+    TEXT,
+    VIP,
+    joined_pair,
+)
+from support.traffic.redispatch_scenarios import MAX_WAIT
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.fullnat.sync_readiness import Risk

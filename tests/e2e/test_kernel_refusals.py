@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.commands import Done, command
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
+from support.daemon.commands import Done, command
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.table_server import TableServer
+from support.networks.fullnat_net import empty_namespace, run
 from support.paths import TESTS
-from support.table_server import TableServer
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.ipvs.codec.encode import Command
@@ -56,7 +56,7 @@ class Site:
         self.kernel = server.kernel
         self.file, self.run_dir, self.log = folder / "it.conf", folder / "run", folder / "log"
         self.file.write_text(service(1))
-        arguments = [sys.executable, "-m", "support.on_table", str(server.path), "run"]
+        arguments = [sys.executable, "-m", "support.ipvs.on_table", str(server.path), "run"]
         arguments += ["-f", str(self.file), "--run-dir", str(self.run_dir)]
         environment = {**os.environ, "PYTHONPATH": f"{TESTS}:{TESTS.parent}"}
         with self.log.open("wb") as log:

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.keepalived_site import PORT, WAIT_TIMEOUT, KeepalivedSite, keepalived_site
-from support.own_user import as_nobody
+from support.daemon.own_user import as_nobody
+from support.keepalived.keepalived_site import PORT, WAIT_TIMEOUT, KeepalivedSite, keepalived_site
 from support.waiting import wait_until
 
 from lvskeeper.lab.clients.longlived import LongLived

@@ -3,7 +3,7 @@
 import socket
 
 import pytest
-from support.joined_pair import TEXT, VIP, joined_pair
+from support.pair.joined_pair import TEXT, VIP, joined_pair
 from support.paths import ROOT, TESTS
 from support.waiting import LIMIT, wait_until
 

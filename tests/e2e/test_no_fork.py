@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.vrrp_site import instance, site
+from support.vrrp.daemon_site import instance, site
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon

@@ -19,11 +19,11 @@ from random import Random
 from typing import Final
 
 import pytest
-from support.changes import Model, Place, Table
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace
+from support.config.random_changes import Model, Place, Table
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.table_server import TableServer
+from support.networks.fullnat_net import empty_namespace
 from support.paths import TESTS
-from support.table_server import TableServer
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
@@ -95,7 +95,7 @@ class Site:
 
     def start(self) -> None:
         self.file.write_text(self.model.text())
-        arguments = [sys.executable, "-m", "support.on_table", str(self.server.path), "run"]
+        arguments = [sys.executable, "-m", "support.ipvs.on_table", str(self.server.path), "run"]
         arguments += ["-f", str(self.file), "--run-dir", str(self.run_dir)]
         tests = TESTS
         with (self.file.parent / "log").open("ab") as log:

@@ -5,9 +5,9 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support import old_kernel
-from support.vrrp_lan import OWN, THEIRS, wait_until
-from support.vrrp_site import VIP, instance, site
+from support.kernel import old_kernel
+from support.vrrp.daemon_site import VIP, instance, site
+from support.vrrp.lan import OWN, THEIRS, wait_until
 
 pytestmark = [
     pytest.mark.root,

@@ -8,10 +8,10 @@ import time
 from pathlib import Path
 
 import pytest
-from support.firewalls import FIREWALLS
-from support.full_table import full_table
-from support.joined_pair import SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
-from support.kernel_limits import without_conntrack, without_neighbours, without_socket_memory
+from support.kernel.firewall_rule_sets import FIREWALLS
+from support.kernel.full_conntrack import full_table
+from support.kernel.limits import without_conntrack, without_neighbours, without_socket_memory
+from support.pair.joined_pair import SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
 from support.paths import ROOT
 from support.waiting import wait_until
 

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from support.asking import ask
-from support.own_user import NOBODY, as_nobody
+from support.daemon.own_user import NOBODY, as_nobody
+from support.traffic.single_requests import ask
 from support.waiting import wait_until
 
 from lvskeeper.lab.netns import set_sysctls

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 import pytest
-from support.vip_times import VipTimes
+from support.vrrp.vip_times import VipTimes
 
 from lvskeeper.lab.clients.traffic import Traffic
 from lvskeeper.lab.pair import (

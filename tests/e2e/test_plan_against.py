@@ -12,10 +12,10 @@ from pathlib import Path
 import msgspec
 import pytest
 from msgspec.structs import replace
-from support.director_site import site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
+from support.daemon.director_site import site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
 from support.paths import GOLDEN
 
 from lvskeeper.cli.main import main

@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from support.joined_pair import SERVERS, STATE_SYNC, TEXT, joined_pair
+from support.pair.joined_pair import SERVERS, STATE_SYNC, TEXT, joined_pair
 from support.paths import ROOT
 from support.waiting import wait_until
 

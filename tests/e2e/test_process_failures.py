@@ -5,13 +5,13 @@ import time
 from pathlib import Path
 
 import pytest
-from support.commands import output
-from support.fake_ipvs import FakeIpvs
+from support.daemon.commands import output
+from support.harness.stories import side_by_side
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.table_server import TableServer
 from support.paths import ROOT, TESTS
-from support.stories import side_by_side
-from support.table_server import TableServer
-from support.vrrp_lan import OWN, THEIRS
-from support.vrrp_site import VIP, instance, site
+from support.vrrp.daemon_site import VIP, instance, site
+from support.vrrp.lan import OWN, THEIRS
 from support.waiting import wait_until
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
@@ -38,7 +38,7 @@ def master(folder, setting=""):
         TableServer(FakeIpvs(MAINLINE), folder / "ipvs") as table,
         site(folder, text, instance(interval=0.5)) as it,
     ):
-        it.daemon.wrapper += ["-m", "support.on_table", str(table.path)]
+        it.daemon.wrapper += ["-m", "support.ipvs.on_table", str(table.path)]
         it.daemon.start()
         it.wait("MASTER")
         assert table.kernel.table

@@ -19,11 +19,11 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 import pytest
-from support import proxy_servers as rs
-from support.bad_clients import BadClient
-from support.commands import output
-from support.proxy_servers import WAIT_TIMEOUT, proxy_servers, put, read_greeting
-from support.toa import NEEDS_PROGRAMS, without_ipvs
+from support.daemon.commands import output
+from support.kernel.toa import NEEDS_PROGRAMS, without_ipvs
+from support.traffic import proxy_servers as rs
+from support.traffic.bad_clients import BadClient
+from support.traffic.proxy_servers import WAIT_TIMEOUT, proxy_servers, put, read_greeting
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

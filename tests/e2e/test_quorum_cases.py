@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import ClassVar, final
 
 import pytest
-from support import quorum_cases as q
-from support.keepalived_program import pid_files
+from support.keepalived import quorum_cases as q
+from support.keepalived.program import pid_files
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.daemon import Daemon

@@ -12,13 +12,13 @@ from ipaddress import ip_network
 from pathlib import Path
 
 import pytest
-from support import asking, proxy_servers
-from support.forwarding_net import FAR, answers, forwarding_network
-from support.joined_pair import SERVERS, STATE_SYNC, VIP, joined_pair
+from support.networks.forwarding_net import FAR, answers, forwarding_network
+from support.observe.scraping import get, scrape
+from support.observe.snmp_site import ASK
+from support.observe.tracing import Trace, connection
+from support.pair.joined_pair import SERVERS, STATE_SYNC, VIP, joined_pair
 from support.paths import ROOT
-from support.scraping import get, scrape
-from support.snmp_site import ASK
-from support.tracing import Trace, connection
+from support.traffic import proxy_servers, single_requests
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.kernel.bpf.toa_server import enable
@@ -119,7 +119,7 @@ class Site:
         return sorted(self.directors, key=holds, reverse=True)
 
     def ask(self, port=WEB):
-        return asking.ask(self.client, VIP, port)
+        return single_requests.ask(self.client, VIP, port)
 
     def servers(self):
         """Return the servers that answer the next requests."""
@@ -395,7 +395,7 @@ def test_each_director_of_a_cluster_serves_the_clients_that_a_router_sends(tmp_p
 
         def both_have_served():
             # The local address of node N is 198.51.100.1N0
-            nodes.add(asking.ask(hosts["client"], vip, 80).peer[-2])
+            nodes.add(single_requests.ask(hosts["client"], vip, 80).peer[-2])
             return nodes == {"1", "2"}
 
         wait_until(both_have_served, lambda: f"only these nodes serve: {nodes}")

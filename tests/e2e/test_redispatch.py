@@ -10,9 +10,9 @@ import sys
 from functools import partial
 
 import pytest
-from support.dying_servers import PASSING_CHECK, Service
-from support.flat_network import real_servers
-from support.redispatch_scenarios import MAX_WAIT, events, moves, play, served
+from support.networks.flat_network import real_servers
+from support.traffic.dying_servers import PASSING_CHECK, Service
+from support.traffic.redispatch_scenarios import MAX_WAIT, events, moves, play, served
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.vm.kernels import inside_vm

@@ -7,11 +7,11 @@ import time
 from functools import partial
 
 import pytest
-from support.dying_servers import PASSING_CHECK, Service
-from support.firewall_services import RULES
-from support.firewalls import FIREWALLS
-from support.flat_network import real_servers
-from support.redispatch_scenarios import (
+from support.kernel.firewall_rule_sets import FIREWALLS
+from support.kernel.firewall_services import RULES
+from support.networks.flat_network import real_servers
+from support.traffic.dying_servers import PASSING_CHECK, Service
+from support.traffic.redispatch_scenarios import (
     MAX_WAIT,
     START_TIMEOUT,
     events,

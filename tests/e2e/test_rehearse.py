@@ -10,12 +10,12 @@ from math import inf
 from pathlib import Path
 
 import pytest
-from support.commands import output
-from support.stories import side_by_side
-from support.vrrp_decisions import view_of
-from support.vrrp_lan import OWN, THEIRS
-from support.vrrp_net import DEVICE
-from support.vrrp_site import Site, instance, site
+from support.daemon.commands import output
+from support.harness.stories import side_by_side
+from support.vrrp.daemon_site import Site, instance, site
+from support.vrrp.decisions import view_of
+from support.vrrp.lan import OWN, THEIRS
+from support.vrrp.two_hosts import DEVICE
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

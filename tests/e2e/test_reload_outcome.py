@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, PROMPT, wait_until
-from support.vrrp_net import DEVICE
-from support.vrrp_site import VIP, Site, instance, site
+from support.harness.stories import Story, side_by_side
+from support.vrrp.daemon_site import VIP, Site, instance, site
+from support.vrrp.lan import OWN, PROMPT, wait_until
+from support.vrrp.two_hosts import DEVICE
 
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.daemon import Daemon

@@ -40,7 +40,7 @@ def counts_of(lab: Laboratory, *mode: str) -> Counts:
     """Return what became of requests during the changes."""
     with Traffic(lab.client, f"http://{VIP}/", rate=20, timeout=20.0) as requests:
         requests.wait_for(lambda seen: seen.sent >= 20, 60)
-        changes = [sys.executable, "-m", "support.rescheduler", str(CHANGES), *mode]
+        changes = [sys.executable, "-m", "support.ipvs.rescheduler", str(CHANGES), *mode]
         path = {"PYTHONPATH": str(TESTS)}
         assert lab.director.popen(changes, env=path).wait(300) == 0
         last = requests.counts.sent

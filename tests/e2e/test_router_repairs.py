@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.fullnat_net import namespace
-from support.stories import Story, side_by_side
-from support.vrrp_lan import Announced, Wire, lan, wait_until
-from support.vrrp_net import DEVICE
+from support.harness.stories import Story, side_by_side
+from support.networks.fullnat_net import namespace
+from support.vrrp.lan import Announced, Wire, lan, wait_until
+from support.vrrp.two_hosts import DEVICE
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.wire.validate import Received

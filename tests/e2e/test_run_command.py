@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Any, Self
 
 import pytest
-from support.commands import command
-from support.keepalived_program import pid_files
-from support.own_user import NOBODY, as_nobody
-from support.vrrp_net import DEVICE, prepare_device
+from support.daemon.commands import command
+from support.daemon.own_user import NOBODY, as_nobody
+from support.keepalived.program import pid_files
+from support.vrrp.two_hosts import DEVICE, prepare_device
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.main import main

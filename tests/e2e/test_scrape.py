@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.sane_metrics import SANE, SERVERS, Director, insane, series_of
-from support.scraping import Metrics, scrape
+from support.observe.metric_bounds import SANE, SERVERS, Director, insane, series_of
+from support.observe.scraping import Metrics, scrape
 
 from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.netns import Namespace, inside

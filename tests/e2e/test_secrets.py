@@ -6,9 +6,9 @@ from base64 import b64encode
 from pathlib import Path
 
 import pytest
-from support.commands import command
-from support.scraping import get
-from support.vrrp_site import instance, site
+from support.daemon.commands import command
+from support.observe.scraping import get
+from support.vrrp.daemon_site import instance, site
 
 from lvskeeper.lab.daemon import Daemon
 

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from support.asking import family_of
-from support.flat_network import LIPS, flat_network, real_servers, server_address
+from support.networks.flat_network import LIPS, flat_network, real_servers, server_address
+from support.traffic.single_requests import family_of
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

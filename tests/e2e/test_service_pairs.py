@@ -13,8 +13,7 @@ from socket import AF_INET6, IPPROTO_IPV6, IPV6_RECVPKTINFO, SOCK_DGRAM, socket
 from threading import Thread
 
 import pytest
-from support.asking import ask, ask_udp
-from support.service_pairs import (
+from support.config.feature_pairs import (
     ALL_FEATURES,
     FEATURES,
     NETWORKS,
@@ -23,6 +22,7 @@ from support.service_pairs import (
     configuration,
     services,
 )
+from support.traffic.single_requests import ask, ask_udp
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

@@ -4,7 +4,7 @@ import os
 import subprocess
 
 import pytest
-from support.joined_pair import SERVERS, joined_pair
+from support.pair.joined_pair import SERVERS, joined_pair
 from support.paths import ROOT
 from support.waiting import wait_until
 

@@ -3,10 +3,10 @@
 import re
 
 import pytest
-from support.every_component import EVERYTHING
-from support.joined_pair import TEXT, VIP, joined_pair
+from support.daemon.every_component import EVERYTHING
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.pair.joined_pair import TEXT, VIP, joined_pair
 from support.paths import ROOT, TESTS
-from support.toa import NEEDS_PROGRAMS
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon

@@ -10,17 +10,17 @@ import time
 from pathlib import Path
 
 import pytest
-from support.flat_network import flat_network, real_servers, server_address
-from support.fullnat_net import namespace
-from support.http_servers import certificates
-from support.kernel_limits import (
+from support.config.memory_files import MemoryFiles
+from support.kernel.limits import (
     lowered,
     without_conntrack,
     without_neighbours,
     without_socket_memory,
 )
-from support.memfiles import MemoryFiles
-from support.site_servers import SiteServers
+from support.networks.flat_network import flat_network, real_servers, server_address
+from support.networks.fullnat_net import namespace
+from support.traffic.http_servers import certificates
+from support.traffic.site_servers import SiteServers
 from support.waiting import LIMIT, until
 
 from lvskeeper.config.load import load

@@ -4,9 +4,9 @@ import time
 from dataclasses import replace
 
 import pytest
-from support.stories import side_by_side
-from support.two_networks import BACK, CLIENT, FRONT, PORT, Shape, address, two_networks
-from support.vrrp_lan import HAS_KEEPALIVED, Keepalived
+from support.harness.stories import side_by_side
+from support.pair.two_networks import BACK, CLIENT, FRONT, PORT, Shape, address, two_networks
+from support.vrrp.lan import HAS_KEEPALIVED, Keepalived
 from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.machine.timers import master_down_time

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.commands import Done, command
-from support.vrrp_lan import wait_until
-from support.vrrp_net import DEVICE
-from support.vrrp_site import Site, instance, site
+from support.daemon.commands import Done, command
+from support.vrrp.daemon_site import Site, instance, site
+from support.vrrp.lan import wait_until
+from support.vrrp.two_hosts import DEVICE
 from support.waiting import LIMIT
 
 pytestmark = pytest.mark.root

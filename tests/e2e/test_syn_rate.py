@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from support.asking import ask, family_of
-from support.flat_network import LIPS, flat_network, real_servers, server_address
-from support.flood import Flood
+from support.networks.flat_network import LIPS, flat_network, real_servers, server_address
+from support.traffic.flood import Flood
+from support.traffic.single_requests import ask, family_of
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.commands import output
+from support.daemon.commands import output
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.topology import FRONT, Laboratory, Plan

@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.asking import ask
-from support.flood import CLIENT_NETWORKS, Flood, Kind, forged_sources
-from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed, Speaker, greeted
-from support.syn_count import SynCounter
+from support.traffic.flood import CLIENT_NETWORKS, Flood, Kind, forged_sources
+from support.traffic.greeting_server import SACK, TIMESTAMPS, WSCALE, Agreed, Speaker, greeted
+from support.traffic.single_requests import ask
+from support.traffic.syn_count import SynCounter
 
 from lvskeeper.lab.clients.longlived import LongLived, connect_in
 from lvskeeper.lab.daemon import Daemon

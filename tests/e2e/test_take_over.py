@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from support.keepalived_site import WAIT_TIMEOUT, KeepalivedSite, keepalived_site
+from support.keepalived.keepalived_site import WAIT_TIMEOUT, KeepalivedSite, keepalived_site
 from support.waiting import wait_until
 
 from lvskeeper.lab.clients.longlived import LongLived

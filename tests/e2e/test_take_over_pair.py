@@ -6,10 +6,10 @@ import time
 from contextlib import contextmanager
 
 import pytest
-from support.keepalived_program import pid_files
-from support.take_over import copy_files
-from support.vrrp_lan import OWN, PROMPT, THEIRS, Keepalived, lan
-from support.vrrp_site import Site, instance
+from support.keepalived.program import pid_files
+from support.keepalived.take_over_commands import copy_files
+from support.vrrp.daemon_site import Site, instance
+from support.vrrp.lan import OWN, PROMPT, THEIRS, Keepalived, lan
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon

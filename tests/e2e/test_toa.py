@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.asking import TIMEOUT, Page, ask
-from support.toa import NEEDS_PROGRAMS, place, without_ipvs
+from support.kernel.toa import NEEDS_PROGRAMS, place, without_ipvs
+from support.traffic.single_requests import TIMEOUT, Page, ask
 
 from lvskeeper.kernel.bpf.toa_server import enable, status
 from lvskeeper.lab.clients.traffic import Counts, Traffic

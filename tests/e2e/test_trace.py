@@ -13,7 +13,7 @@ from typing import Final
 
 import pytest
 from msgspec.structs import replace
-from support.tracing import NEEDS_PROGRAM, Sentence, Trace, connection
+from support.observe.tracing import NEEDS_PROGRAM, Sentence, Trace, connection
 from support.waiting import wait_until
 
 from lvskeeper.core.access.policy import Gate, Policy

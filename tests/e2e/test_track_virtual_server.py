@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.commands import output
-from support.fake_ipvs import FakeIpvs
-from support.stories import Story, side_by_side
-from support.table_server import TableServer
-from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived
-from support.vrrp_site import VIP, Site, instance, site
+from support.daemon.commands import output
+from support.harness.stories import Story, side_by_side
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.table_server import TableServer
+from support.vrrp.daemon_site import VIP, Site, instance, site
+from support.vrrp.lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived
 from support.waiting import wait_until
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
@@ -75,7 +75,7 @@ def pair(folder: Path, weight: str, *more: str) -> Iterator[Site]:
         for number, daemon in enumerate((it.daemon, it.peer)):
             table = folder / f"table{number}"
             stack.enter_context(TableServer(FakeIpvs(MAINLINE), table))
-            daemon.wrapper += ["-m", "support.on_table", str(table)]
+            daemon.wrapper += ["-m", "support.ipvs.on_table", str(table)]
         it.daemon.start()
         it.wait("MASTER")
         yield it

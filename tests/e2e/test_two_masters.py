@@ -11,11 +11,11 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.commands import output
-from support.stories import Story, side_by_side
-from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived, Lan, lan, wait_until
-from support.vrrp_net import DEVICE
-from support.vrrp_site import VIP, instance, site
+from support.daemon.commands import output
+from support.harness.stories import Story, side_by_side
+from support.vrrp.daemon_site import VIP, instance, site
+from support.vrrp.lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived, Lan, lan, wait_until
+from support.vrrp.two_hosts import DEVICE
 
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.daemon import Daemon

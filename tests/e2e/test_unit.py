@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.asking import ask
-from support.container import Container
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.package.container import Container
 from support.paths import ROOT
-from support.toa import NEEDS_PROGRAMS
+from support.traffic.single_requests import ask
 from support.waiting import wait_until
 
 from lvskeeper.lab import netns

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, THEIRS, wait_until
-from support.vrrp_net import DEVICE, inside
-from support.vrrp_site import VIP, instance, site
+from support.harness.stories import Story, side_by_side
+from support.vrrp.daemon_site import VIP, instance, site
+from support.vrrp.lan import OWN, THEIRS, wait_until
+from support.vrrp.two_hosts import DEVICE, inside
 
 from lvskeeper.daemon.router.addresses.claim_listener import UPDATE_DELAY
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer

@@ -4,8 +4,8 @@ import time
 from pathlib import Path
 
 import pytest
-from support.vrrp_lan import OWN, THEIRS
-from support.vrrp_site import VIP, instance, site
+from support.vrrp.daemon_site import VIP, instance, site
+from support.vrrp.lan import OWN, THEIRS
 
 from lvskeeper.daemon.router.role import BEAT_INTERVAL, RECHECK_DELAY
 

@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.asking import family_of
-from support.vrrp_lan import BRIDGE, OWN, THEIRS
-from support.vrrp_net import DEVICE
-from support.vrrp_site import Site, instance, site
+from support.traffic.single_requests import family_of
+from support.vrrp.daemon_site import Site, instance, site
+from support.vrrp.lan import BRIDGE, OWN, THEIRS
+from support.vrrp.two_hosts import DEVICE
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.client import Client

@@ -10,9 +10,9 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 import pytest
-from support.vrrp_lan import OWN, wait_until
-from support.vrrp_net import DEVICE
-from support.vrrp_site import Site, instance, site
+from support.vrrp.daemon_site import Site, instance, site
+from support.vrrp.lan import OWN, wait_until
+from support.vrrp.two_hosts import DEVICE
 
 pytestmark = pytest.mark.root
 

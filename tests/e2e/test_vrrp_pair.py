@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.stories import Story, side_by_side
-from support.vrrp_lan import OWN, THEIRS, wait_until
-from support.vrrp_site import VIP, Site, instance, site
-from support.vrrp_watch import check_frames
+from support.harness.stories import Story, side_by_side
+from support.vrrp.daemon_site import VIP, Site, instance, site
+from support.vrrp.frame_checks import check_frames
+from support.vrrp.lan import OWN, THEIRS, wait_until
 
 from lvskeeper.daemon.router.addresses.vmacs import link_local
 from lvskeeper.units import format_address, parse_address

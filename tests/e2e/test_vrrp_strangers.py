@@ -5,9 +5,9 @@ import time
 from pathlib import Path
 
 import pytest
-from support.commands import output
-from support.vrrp_lan import OWN, THEIRS, wait_until
-from support.vrrp_site import instance, site
+from support.daemon.commands import output
+from support.vrrp.daemon_site import instance, site
+from support.vrrp.lan import OWN, THEIRS, wait_until
 
 pytestmark = pytest.mark.root
 

@@ -6,10 +6,10 @@ import time
 from contextlib import ExitStack
 
 import pytest
-from support.commands import output
-from support.stories import side_by_side
-from support.vrrp_lan import OWN, THEIRS
-from support.vrrp_site import VIP, instance, site
+from support.daemon.commands import output
+from support.harness.stories import side_by_side
+from support.vrrp.daemon_site import VIP, instance, site
+from support.vrrp.lan import OWN, THEIRS
 from support.waiting import LIMIT
 
 from lvskeeper.lab.netns import inside

@@ -4,9 +4,9 @@ import time
 from pathlib import Path
 
 import pytest
-from support.vrrp_lan import OWN, THEIRS
-from support.vrrp_net import DEVICE
-from support.vrrp_site import VIP, site
+from support.vrrp.daemon_site import VIP, site
+from support.vrrp.lan import OWN, THEIRS
+from support.vrrp.two_hosts import DEVICE
 
 from lvskeeper.errors import OperatorError
 

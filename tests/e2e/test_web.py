@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import scraping
-from support.commands import command
-from support.sane_metrics import series_of
-from support.scraping import get
-from support.vrrp_lan import wait_until
-from support.vrrp_site import Site, instance, site
+from support.daemon.commands import command
+from support.observe import scraping
+from support.observe.metric_bounds import series_of
+from support.observe.scraping import get
+from support.vrrp.daemon_site import Site, instance, site
+from support.vrrp.lan import wait_until
 
 from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.errors import ExitStatus, OperatorError

@@ -8,7 +8,7 @@ import subprocess
 from functools import partial
 
 import pytest
-from support.two_networks import BACK, CLIENT, FRONT, Shape, address, two_networks
+from support.pair.two_networks import BACK, CLIENT, FRONT, Shape, address, two_networks
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.daemon.control.remote_web import MAX_PER_CLIENT

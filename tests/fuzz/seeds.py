@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Final
 
 from fuzz.target import SPLIT
-from support.defined import with_definitions
-from support.examples import entry_examples, line_examples
-from support.frames import frame
+from support.config.block_templates import frame
+from support.config.definitions import with_definitions
+from support.config.keyword_examples import entry_examples, line_examples
 from support.paths import ROOT
 
 from lvskeeper.config.keywords.keyword import Keyword

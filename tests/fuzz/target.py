@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
 from lvskeeper.config.diagnostics.source import Surroundings

@@ -7,7 +7,7 @@ from itertools import islice
 import pytest
 from scapy.layers.inet import IP, TCP
 from scapy.layers.inet6 import IPv6
-from support.flood import COUNT_LIMIT, Flood, Kind, forged_sources, packets
+from support.traffic.flood import COUNT_LIMIT, Flood, Kind, forged_sources, packets
 
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, VIPS4, VIPS6, Laboratory, director_front

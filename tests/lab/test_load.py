@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from support.load import Load
+from support.traffic.load import Load
 
 from lvskeeper.lab.servers import Server
 from lvskeeper.lab.topology import Laboratory, real_server

@@ -5,8 +5,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.debian_box import ROOT, host_release
-from support.debian_builds import package_of
+from support.package.debian_box import ROOT, host_release
+from support.package.debian_builds import package_of
 
 
 @pytest.fixture(scope="session")

@@ -18,8 +18,8 @@ from resource import RLIMIT_NOFILE, RLIMIT_NPROC, getrlimit
 from typing import Final
 
 import pytest
-from support.debian_box import ROOT, base, host_release
-from support.packaged import CONFIG, build_version
+from support.package.debian_box import ROOT, base, host_release
+from support.package.machine_queries import CONFIG, build_version
 from support.waiting import wait_until
 
 from lvskeeper.errors import ExitStatus

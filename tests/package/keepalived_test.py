@@ -10,13 +10,13 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
-from support.conf_sites import SITES, Site
-from support.debian_box import ROOT
-from support.debian_builds import RELEASED, drop_in_of, package_of
-from support.debian_disk import disk_with
-from support.debian_vm import TEST_SECONDS, DebianVm
-from support.installed_director import installed_director, set_up_machine, who
-from support.joined_pair import FIRST_CONFIGURATION, VIP
+from support.package.conf_sites import SITES, Site
+from support.package.debian_box import ROOT
+from support.package.debian_builds import RELEASED, drop_in_of, package_of
+from support.package.debian_disk import disk_with
+from support.package.debian_vm import TEST_SECONDS, DebianVm
+from support.package.installed_director import installed_director, set_up_machine, who
+from support.pair.joined_pair import FIRST_CONFIGURATION, VIP
 
 pytestmark = [
     pytest.mark.root,

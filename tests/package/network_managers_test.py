@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.debian_box import Machine, host_release
-from support.packaged import CONFIG, FILE, UNIT, addresses, becomes_master, journal
+from support.package.debian_box import Machine, host_release
+from support.package.machine_queries import CONFIG, FILE, UNIT, addresses, becomes_master, journal
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]

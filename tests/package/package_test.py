@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.debian_box import ROOT, Machine
-from support.debian_builds import upgraded
-from support.packaged import (
+from support.package.debian_box import ROOT, Machine
+from support.package.debian_builds import upgraded
+from support.package.machine_queries import (
     CONFIG,
     FILE,
     UNIT,

@@ -10,11 +10,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
-from support.conf_sites import SITES
-from support.debian_disk import disk_with
-from support.debian_vm import TEST_SECONDS, DebianVm
-from support.installed_director import installed_director, set_up_machine, who
-from support.joined_pair import FIRST_CONFIGURATION, PAGE, SERVERS, STATE_SYNC, VIP
+from support.package.conf_sites import SITES
+from support.package.debian_disk import disk_with
+from support.package.debian_vm import TEST_SECONDS, DebianVm
+from support.package.installed_director import installed_director, set_up_machine, who
+from support.pair.joined_pair import FIRST_CONFIGURATION, PAGE, SERVERS, STATE_SYNC, VIP
 from support.paths import ROOT
 
 pytestmark = [

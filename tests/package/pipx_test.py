@@ -4,9 +4,9 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from support.clean_debian import clone_into
-from support.debian_box import ROOT, Machine
-from support.packaged import CONFIG, FILE, UNIT, addresses, becomes_master
+from support.package.clean_debian import clone_into
+from support.package.debian_box import ROOT, Machine
+from support.package.machine_queries import CONFIG, FILE, UNIT, addresses, becomes_master
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
 

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from support.debian_box import ROOT, Machine
-from support.packaged import (
+from support.package.debian_box import ROOT, Machine
+from support.package.machine_queries import (
     CONFIG,
     FILE,
     RPM,

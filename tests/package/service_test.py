@@ -16,12 +16,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support import ebpf_site
-from support.conf_sites import CONF, service_files, site_of
-from support.debian_builds import package_of
-from support.debian_disk import Disk, disk_with
-from support.debian_vm import TEST_SECONDS, booted_once
-from support.ebpf_site import (
+from support.networks import ebpf_site
+from support.networks.ebpf_site import (
     KEYWORDS,
     MOVING,
     PLAIN,
@@ -31,7 +27,11 @@ from support.ebpf_site import (
     ebpf_director,
     headers_are_on,
 )
-from support.installed_director import InstalledDirector, installed_director, who
+from support.package.conf_sites import CONF, service_files, site_of
+from support.package.debian_builds import package_of
+from support.package.debian_disk import Disk, disk_with
+from support.package.debian_vm import TEST_SECONDS, booted_once
+from support.package.installed_director import InstalledDirector, installed_director, who
 
 pytestmark = [
     pytest.mark.root,

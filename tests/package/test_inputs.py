@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 import pytest
-from support.conf_sites import CONF, SITES, service_files
+from support.package.conf_sites import CONF, SITES, service_files
 from support.paths import ROOT
 
 

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.own_user import CAPABILITIES
+from support.daemon.own_user import CAPABILITIES
 from support.paths import ROOT
 
 from lvskeeper.cli.main import COMMANDS, build_parser

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.debian_box import ROOT, Machine
-from support.fullnat_net import run
-from support.handshake import Handshake, mac_address, toa
-from support.packaged import RPM
+from support.networks.fullnat_net import run
+from support.package.debian_box import ROOT, Machine
+from support.package.machine_queries import RPM
+from support.traffic.handshake import Handshake, mac_address, toa
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]

@@ -10,10 +10,10 @@ import subprocess
 import sys
 
 import pytest
-from support.debian_box import ROOT, Machine, host_release
-from support.debian_builds import RELEASED, drop_in_of, package_of, upgraded
-from support.debian_vm import TEST_SECONDS
-from support.packaged import addresses
+from support.package.debian_box import ROOT, Machine, host_release
+from support.package.debian_builds import RELEASED, drop_in_of, package_of, upgraded
+from support.package.debian_vm import TEST_SECONDS
+from support.package.machine_queries import addresses
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]

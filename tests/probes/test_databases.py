@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace
+from support.networks.fullnat_net import empty_namespace
 from support.paths import ROOT
-from support.probing import probed
+from support.traffic.single_probes import probed
 from support.waiting import wait_until
 
 from lvskeeper.core.health.spec import Exchange

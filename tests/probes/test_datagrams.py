@@ -8,10 +8,10 @@ from typing import cast
 
 import pytest
 from scapy.layers.dns import DNS, DNSRR, DNSRRMX
-from support.fullnat_net import empty_namespace, run
-from support.http_servers import free_port
-from support.probing import probed
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.networks.fullnat_net import empty_namespace, run
+from support.traffic.http_servers import free_port
+from support.traffic.single_probes import probed
 
 from lvskeeper.core.health.dns import TYPES, answer_code, encode_name, encode_question
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Dns, Phase, Source, Udp

@@ -9,8 +9,8 @@ from functools import partial
 from typing import final
 
 import pytest
-from support.http_servers import answer, blackhole, http, serving, tcp
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.traffic.http_servers import answer, blackhole, http, serving, tcp
 from support.waiting import LIMIT
 
 from lvskeeper.core.health.spec import Phase, ProbeResult, Url

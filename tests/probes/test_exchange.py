@@ -5,8 +5,8 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 from scapy.layers.dns import DNS, DNSQR, DNSRR
-from support.http_servers import answer, serving, tcp
-from support.probing import probed
+from support.traffic.http_servers import answer, serving, tcp
+from support.traffic.single_probes import probed
 
 from lvskeeper.core.health.spec import (
     CheckKind,

@@ -17,9 +17,9 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from aiosmtpd.smtp import SMTP
-from support.http_servers import certificates, free_port, http, nginx, serving, tcp
-from support.probing import Prober
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.traffic.http_servers import certificates, free_port, http, nginx, serving, tcp
+from support.traffic.single_probes import Prober
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, Smtp, Tls, Url
 

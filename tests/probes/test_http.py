@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator, Iterator
 
 import pytest
 import pytest_asyncio
-from support.http_servers import answer, blackhole, free_port, http, nginx, serving
-from support.loopback import NEEDS_IPV6
-from support.probing import Prober
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.kernel.loopback import NEEDS_IPV6
+from support.traffic.http_servers import answer, blackhole, free_port, http, nginx, serving
+from support.traffic.single_probes import Prober
 
 from lvskeeper.core.health.spec import HttpVersion, Phase, Url
 from lvskeeper.probes.http_answer import MAX_BODY, MAX_HEAD

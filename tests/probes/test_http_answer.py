@@ -6,9 +6,9 @@ import hashlib
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.http_servers import answer, http, serving
-from support.probing import Prober
-from support.steady_clock import loop_delays
+from support.harness.steady_clock import loop_delays
+from support.traffic.http_servers import answer, http, serving
+from support.traffic.single_probes import Prober
 from support.waiting import until
 
 from lvskeeper.core.health.spec import HttpVersion, Phase, Regex, Url

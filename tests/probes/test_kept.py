@@ -9,9 +9,9 @@ from functools import partial
 
 import pytest
 import pytest_asyncio
-from support.http_servers import certificates, free_port, http, nginx, serving
-from support.probing import Prober
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.traffic.http_servers import certificates, free_port, http, nginx, serving
+from support.traffic.single_probes import Prober
 from support.waiting import until
 
 from lvskeeper.core.health.spec import CheckKind, Phase, Regex, Tls, Url

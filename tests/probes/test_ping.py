@@ -7,10 +7,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import old_kernel
-from support.fullnat_net import empty_namespace, run
-from support.probing import probed
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.kernel import old_kernel
+from support.networks.fullnat_net import empty_namespace, run
+from support.paths import TESTS
+from support.traffic.single_probes import probed
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, Source
 from lvskeeper.daemon.director.base.ping_range import allow_ping
@@ -70,7 +71,7 @@ async def test_without_the_right_to_ping_nothing_is_said_of_the_server() -> None
 
 OLD = """
 import asyncio, os
-from support.probing import probed
+from support.traffic.single_probes import probed
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.units import parse_address
 
@@ -90,7 +91,7 @@ def test_old_kernels_ping_through_raw_sockets() -> None:
     done = subprocess.run(
         [sys.executable, old_kernel.__file__, "-c", OLD],
         capture_output=True, text=True, check=False, timeout=60,
-        env=os.environ | {"PYTHONPATH": str(Path(old_kernel.__file__).parents[1])},
+        env=os.environ | {"PYTHONPATH": str(TESTS)},
     )  # fmt: skip
     refused = "internal a ping on this kernel needs CAP_NET_RAW"
     assert (done.stdout.splitlines(), done.stderr) == (

@@ -2,8 +2,8 @@ import asyncio
 import gc
 
 import pytest
-from support.http_servers import answer, blackhole, free_port, http, serving, tcp
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.traffic.http_servers import answer, blackhole, free_port, http, serving, tcp
 from support.waiting import LIMIT
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun, Tls, Url

@@ -6,10 +6,10 @@ from contextlib import asynccontextmanager
 
 import pytest
 from aiosmtpd.smtp import SMTP, Envelope, Session
-from support.http_servers import Handler, blackhole, free_port, serving
-from support.loopback import LOOPBACKS, NEEDS_IPV6
-from support.probing import probed
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.kernel.loopback import LOOPBACKS, NEEDS_IPV6
+from support.traffic.http_servers import Handler, blackhole, free_port, serving
+from support.traffic.single_probes import probed
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Host, Phase, Smtp, Source
 from lvskeeper.probes.errors import ProbeError

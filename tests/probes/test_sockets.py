@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
-from support.http_servers import answer, free_port, http, serving, tcp
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.traffic.http_servers import answer, free_port, http, serving, tcp
 from support.waiting import LIMIT
 
 from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult, Source

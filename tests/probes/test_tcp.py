@@ -9,10 +9,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.http_servers import answer, blackhole, free_port, serving, tcp
-from support.loopback import LOOPBACKS, NEEDS_IPV6
-from support.probing import Prober, probed
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.kernel.loopback import LOOPBACKS, NEEDS_IPV6
+from support.traffic.http_servers import answer, blackhole, free_port, serving, tcp
+from support.traffic.single_probes import Prober, probed
 from support.waiting import until
 
 from lvskeeper.core.health.spec import Phase
@@ -170,8 +170,8 @@ async def test_words_for_errors(number: int, words: str, phase: Phase) -> None:
 @pytest.mark.root
 async def test_no_route_in_an_empty_namespace() -> None:
     code = (
-        "import asyncio; from support.probing import probed;"
-        "from support.http_servers import tcp;"
+        "import asyncio; from support.traffic.single_probes import probed;"
+        "from support.traffic.http_servers import tcp;"
         "print(asyncio.run(probed(tcp(80, host='192.0.2.1'))).detail)"
     )
     process = await asyncio.create_subprocess_exec(

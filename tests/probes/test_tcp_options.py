@@ -6,7 +6,7 @@ import socket
 from collections.abc import Callable, Iterator
 
 import pytest
-from support.http_servers import answer, http, serving, tcp
+from support.traffic.http_servers import answer, http, serving, tcp
 from support.waiting import LIMIT
 
 from lvskeeper.core.health.spec import CheckSpec, ProbeResult, TcpOffer

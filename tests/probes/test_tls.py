@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from support.http_servers import answer, blackhole, certificates, free_port, nginx, serving
-from support.loopback import LOOPBACKS, NEEDS_IPV6
-from support.probing import Prober
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.kernel.loopback import LOOPBACKS, NEEDS_IPV6
+from support.traffic.http_servers import answer, blackhole, certificates, free_port, nginx, serving
+from support.traffic.single_probes import Prober
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, HttpVersion, Phase, Tls, Url
 from lvskeeper.units import parse_address

@@ -4,8 +4,8 @@ import asyncio
 import contextlib
 
 import pytest
-from support.http_servers import answer, http, serving, tcp
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.traffic.http_servers import answer, http, serving, tcp
 
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool import Pool

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final
 
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
 
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.lab import netns

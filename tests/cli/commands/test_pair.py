@@ -4,7 +4,7 @@ import json
 import stat
 
 import pytest
-from support.joined_pair import FIRST_CONFIGURATION, PAIR_COMMAND, STATE_SYNC
+from support.pair.joined_pair import FIRST_CONFIGURATION, PAIR_COMMAND, STATE_SYNC
 
 from lvskeeper.cli.main import main
 

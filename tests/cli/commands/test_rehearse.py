@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.commands import command
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
+from support.daemon.commands import command
 from support.paths import ROOT
 
 from lvskeeper.config.load import load

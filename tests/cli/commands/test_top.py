@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from support.incidents import Incident
+from support.observe.incidents import Incident
 
 pytest.importorskip("textual", reason="textual is an extra: pip install 'lvskeeper[top]'")
 

@@ -8,10 +8,10 @@ from pathlib import Path
 from subprocess import CompletedProcess
 
 import pytest
-from support.fake_ipvs import FakeIpvs
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.table_server import TableServer
+from support.observe.tracing import NEEDS_PROGRAM
 from support.paths import TESTS
-from support.table_server import TableServer
-from support.tracing import NEEDS_PROGRAM
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.errors import ExitStatus
@@ -129,7 +129,7 @@ def test_it_finds_the_director_and_its_service_by_name(
         TableServer(FakeIpvs(MAINLINE), table),
         Daemon(lab.director, file, tmp_path / "run") as daemon,
     ):
-        daemon.wrapper += ["-m", "support.on_table", str(table)]
+        daemon.wrapper += ["-m", "support.ipvs.on_table", str(table)]
         daemon.start()
         # Not in the director's namespace
         command = [sys.executable, "-m", "lvskeeper", "trace", "--demo", FREE, f"tcp {SERVICE}"]

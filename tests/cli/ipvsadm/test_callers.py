@@ -4,7 +4,7 @@ import io
 import re
 
 import pytest
-from support.fake_ipvs import FakeIpvs
+from support.ipvs.fake_ipvs import FakeIpvs
 
 from lvskeeper.cli.ipvsadm.kernel import Kernel
 from lvskeeper.cli.ipvsadm.tool import Tool

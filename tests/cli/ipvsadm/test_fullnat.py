@@ -3,7 +3,7 @@
 import io
 
 import pytest
-from support.fullnat_net import (
+from support.networks.fullnat_net import (
     DIRECTOR,
     LIPS4,
     LIPS6,

@@ -8,10 +8,10 @@ import subprocess
 import sys
 
 import pytest
-from support import fake_ipvs
-from support.bigtable import big_table, restore_lines
-from support.fake_ipvs import FakeIpvs
-from support.ipvs_captures import CAPTURES, commands
+from support.ipvs import fake_ipvs
+from support.ipvs.big_table import big_table, restore_lines
+from support.ipvs.captures import CAPTURES, commands
+from support.ipvs.fake_ipvs import FakeIpvs
 
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.ipvsadm.kernel import Kernel

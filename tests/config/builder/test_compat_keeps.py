@@ -5,9 +5,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 
 import pytest
-from support.examples import KEY, entry_examples, line_examples
-from support.frames import frame
-from support.memfiles import MemoryFiles
+from support.config.block_templates import frame
+from support.config.keyword_examples import KEY, entry_examples, line_examples
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.keywords import checks
 from lvskeeper.config.keywords.keyword import Keyword

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
-from support.keepalived_dump import host_with, library, own_dump, theirs
+from support.keepalived.config_dump import host_with, library, own_dump, theirs
 
 from lvskeeper.config.load import load
 from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings

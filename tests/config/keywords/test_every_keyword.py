@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 import pytest
-from support.examples import EXAMPLES, entry_examples, line_examples
-from support.frames import frame
-from support.memfiles import MemoryFiles
+from support.config.block_templates import frame
+from support.config.keyword_examples import EXAMPLES, entry_examples, line_examples
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, Severity

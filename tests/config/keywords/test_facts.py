@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.frames import frame
+from support.config.block_templates import frame
 from support.paths import GOLDEN
 
 from lvskeeper.config.keywords.keyword import Status

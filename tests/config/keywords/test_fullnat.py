@@ -1,7 +1,7 @@
 """SYN cookies, defences, port ranges and IPVS settings: what they compile to, and when they fit."""
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Severity

@@ -1,7 +1,7 @@
 """Findings for BFD sessions and fast fail-over."""
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import Loaded, load

@@ -1,7 +1,7 @@
 """``check`` says where ``redispatch`` has no effect, and proposes it where it would work."""
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.lint.redispatch import redispatch_advice
 from lvskeeper.config.load import load

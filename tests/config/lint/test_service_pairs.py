@@ -3,8 +3,7 @@
 from itertools import combinations
 from pathlib import Path
 
-from support.pairs import all_pairs, pairs_of
-from support.service_pairs import (
+from support.config.feature_pairs import (
     ALL_FEATURES,
     FEATURES,
     FIRST,
@@ -14,6 +13,7 @@ from support.service_pairs import (
     is_possible,
     services,
 )
+from support.harness.all_pairs import all_pairs, pairs_of
 
 from lvskeeper.daemon.compile.load import load_file
 

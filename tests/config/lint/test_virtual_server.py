@@ -1,7 +1,7 @@
 """What keeps clients of a healthy virtual server from an answer, as `check` finds it."""
 
 import pytest
-from support.memfiles import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles, MemoryHost
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import load

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.memfiles import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles, MemoryHost
 
 from lvskeeper.cli.main import main
 from lvskeeper.config.diagnostics.codes import Code

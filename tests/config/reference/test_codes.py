@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import pytest
 from config.test_golden import NAMES, load_bad
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 from support.paths import ROOT
 
 from lvskeeper.cli.explain import EXAMPLES, read_examples

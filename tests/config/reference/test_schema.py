@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 import yaml
 from jsonschema import Draft202012Validator
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
+from support.config.random_config import TableWriter, all_of, path_to
 from support.paths import ROOT
-from support.tableconf import TableWriter, all_of, path_to
 
 from lvskeeper.config.convert import convert
 from lvskeeper.config.keywords.keyword import Status

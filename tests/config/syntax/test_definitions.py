@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import as_json, render_text

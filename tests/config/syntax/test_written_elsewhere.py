@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 from support.paths import ROOT
 
 from lvskeeper.config.diagnostics.codes import Code

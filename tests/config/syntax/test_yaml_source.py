@@ -1,7 +1,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import Loaded, load
 from lvskeeper.config.model.checks import TcpCheck

@@ -6,7 +6,7 @@ from ipaddress import ip_address, summarize_address_range
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.config.values import list_file

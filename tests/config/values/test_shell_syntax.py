@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.diagnostics.diagnostic import Severity, render_text
 from lvskeeper.config.load import Loaded, load

@@ -1,7 +1,16 @@
 """A connection that conntrackd has brought from the peer bypasses IPVS, and its hook."""
 
 import pytest
-from support.fullnat_net import CLIENT4, DIRECTOR, SERVER, STAND_IN, VIP4, VIP6, Network, run
+from support.networks.fullnat_net import (
+    CLIENT4,
+    DIRECTOR,
+    SERVER,
+    STAND_IN,
+    VIP4,
+    VIP6,
+    Network,
+    run,
+)
 
 from lvskeeper.core.access.policy import Policy
 from lvskeeper.core.access.rules import Present, Table

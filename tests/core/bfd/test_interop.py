@@ -2,7 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from support.bfd_peers import (
+from support.vrrp.bfd_peers import (
     HAS_BFDD,
     HAS_KEEPALIVED,
     Bfdd,
@@ -11,7 +11,7 @@ from support.bfd_peers import (
     checked_by_tshark,
     ending,
 )
-from support.vrrp_net import HERE4, HERE6, THERE4, THERE6, two_hosts
+from support.vrrp.two_hosts import HERE4, HERE6, THERE4, THERE6, two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.core.bfd.spec import SessionSpec

@@ -3,9 +3,9 @@
 from itertools import pairwise
 
 import pytest
+from support.vrrp.bfd_link import Link, spec_of
 
 from lvskeeper.core.bfd.packet import Diagnostic, State
-from tests.support.bfd_link import Link, spec_of
 
 
 def up_link(*specs, **settings):

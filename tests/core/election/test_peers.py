@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.vrrp import HIGH, KEY, master, spec
+from support.vrrp.machine_shorthand import HIGH, KEY, master, spec
 
 from lvskeeper.core.election.inquiry import Inquiry
 from lvskeeper.core.election.peers import PeerConditions, Served

@@ -1,7 +1,7 @@
 """How long a take-over waits to find out whether a master is there."""
 
 import pytest
-from support.vrrp import backup, spec
+from support.vrrp.machine_shorthand import backup, spec
 
 from lvskeeper.core.election.fitness import Facts
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT, PROBES, Waiting

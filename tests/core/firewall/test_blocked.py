@@ -3,8 +3,8 @@
 import functools
 
 import pytest
-from support.firewalls import FIREWALLS
-from support.fullnat_net import empty_namespace, run
+from support.kernel.firewall_rule_sets import FIREWALLS
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.firewall.blocked import blocking_rules
 from lvskeeper.core.firewall.blocking_rule import BlockingRule

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.firewall.blocked import blocking_rules
 from lvskeeper.core.firewall.iptables import parse_saved

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.firewall_services import EVERY, PLAIN, REAL, RULES, SERVICES, stopped_by
+from support.kernel.firewall_services import EVERY, PLAIN, REAL, RULES, SERVICES, stopped_by
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.daemon.compile.load import load_file

@@ -13,8 +13,18 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.flood import Kind, forged_sources, frame, packets
-from support.fullnat_net import CLIENT, DIRECTOR, LIPS4, LIPS6, VIP4, VIP6, VPORT, Network, run
+from support.networks.fullnat_net import (
+    CLIENT,
+    DIRECTOR,
+    LIPS4,
+    LIPS6,
+    VIP4,
+    VIP6,
+    VPORT,
+    Network,
+    run,
+)
+from support.traffic.flood import Kind, forged_sources, frame, packets
 
 from lvskeeper.core.fullnat.pools import Pool
 from lvskeeper.core.fullnat.ruleset import Ruleset, Source, render

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from support.ipvs_entries import key
+from support.ipvs.entries import key
 
 from lvskeeper.core.fullnat.defence import STRAY, UNSERVED, Defences
 from lvskeeper.core.fullnat.nft_parts import CONTAINERS, MEMBER, PLAIN, Slot

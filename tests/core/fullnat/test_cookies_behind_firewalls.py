@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.firewalls import FIREWALLS
-from support.fullnat_net import (
+from support.kernel.firewall_rule_sets import FIREWALLS
+from support.networks.fullnat_net import (
     DIRECTOR,
     LIPS4,
     PORT,

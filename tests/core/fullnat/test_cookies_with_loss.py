@@ -6,7 +6,17 @@ The director has no state before the client's ACK, so it cannot repeat its own a
 from collections.abc import Iterator
 
 import pytest
-from support.fullnat_net import CLIENT, DIRECTOR, LIPS4, PORT, SERVER4, VIP4, VPORT, Network, run
+from support.networks.fullnat_net import (
+    CLIENT,
+    DIRECTOR,
+    LIPS4,
+    PORT,
+    SERVER4,
+    VIP4,
+    VPORT,
+    Network,
+    run,
+)
 
 from lvskeeper.core.fullnat.pools import Pool
 from lvskeeper.core.fullnat.ruleset import Ruleset, Source, render

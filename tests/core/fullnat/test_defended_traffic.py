@@ -13,7 +13,8 @@ from typing import Final
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import (
+from support.ipvs.entries import key
+from support.networks.fullnat_net import (
     CLIENT,
     CLIENT4,
     DIRECTOR,
@@ -34,9 +35,16 @@ from support.fullnat_net import (
     run,
     translating,
 )
-from support.ipvs_entries import key
-from support.segments import send_segment
-from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed, Speaker, greeted, retransmissions
+from support.traffic.greeting_server import (
+    SACK,
+    TIMESTAMPS,
+    WSCALE,
+    Agreed,
+    Speaker,
+    greeted,
+    retransmissions,
+)
+from support.traffic.segments import send_segment
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.fullnat.defence import Defences

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.ipvs_entries import key
+from support.ipvs.entries import key
 from support.paths import GOLDEN
 
 from lvskeeper.core.fullnat.defence import Defences

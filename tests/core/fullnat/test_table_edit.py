@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.fullnat_net import empty_namespace
-from support.ipvs_entries import key
+from support.ipvs.entries import key
+from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.core.fullnat.defence import Defences
 from lvskeeper.core.fullnat.pools import Pool

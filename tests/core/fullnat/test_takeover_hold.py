@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.fullnat_net import (
+from support.ipvs.entries import key
+from support.networks.fullnat_net import (
     CLIENT,
     CLIENT4,
     DIRECTOR,
@@ -30,8 +31,7 @@ from support.fullnat_net import (
     run,
     translating,
 )
-from support.ipvs_entries import key
-from support.segments import send_segment
+from support.traffic.segments import send_segment
 from support.waiting import wait_until
 
 from lvskeeper.core.fullnat.nft_parts import TABLE

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import (
+from support.ipvs.entries import key
+from support.networks.fullnat_net import (
     CLIENT,
     CLIENT4,
     DIRECTOR,
@@ -32,7 +33,6 @@ from support.fullnat_net import (
     run,
     translating,
 )
-from support.ipvs_entries import key
 from support.waiting import LIMIT
 
 from lvskeeper.core.fullnat.pools import Pool

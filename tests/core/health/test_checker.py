@@ -6,7 +6,7 @@ from math import inf
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.replacing import replace
+from support.harness.replace_fields import replace
 
 from lvskeeper.core.health.checker import (
     CheckBroken,

@@ -5,7 +5,7 @@ from typing import assert_never
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.replacing import replace
+from support.harness.replace_fields import replace
 
 from lvskeeper.core.health.checker import IllegalTransitionError, State
 from lvskeeper.core.health.pool import Pool, Serving, Share, effective_quorum

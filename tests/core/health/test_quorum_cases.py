@@ -5,9 +5,9 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 import pytest
-from support import quorum_cases as q
-from support.health_page import cases, section
-from support.pages import assert_section
+from support.keepalived import quorum_cases as q
+from support.keepalived.health_differences import cases, section
+from support.keepalived.manual_sections import assert_section
 from support.paths import ROOT
 
 from lvskeeper.core.health.pool import Pool

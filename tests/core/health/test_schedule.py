@@ -5,7 +5,7 @@ from math import inf, nan
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.replacing import replace
+from support.harness.replace_fields import replace
 
 from lvskeeper.core.health.schedule import (
     MAX_FIRST_DELAY,

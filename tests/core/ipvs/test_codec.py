@@ -3,10 +3,10 @@ import dataclasses
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fake_ipvs import FAMILY, FakeIpvs
-from support.ipvs_captures import Recorded, recorded
-from support.ipvs_strategies import KEYS, entries, services
-from support.netlink_tree import Attribute, Generic, Message, format_message, parse_message
+from support.ipvs.captures import Recorded, recorded
+from support.ipvs.fake_ipvs import FAMILY, FakeIpvs
+from support.ipvs.netlink_tree import Attribute, Generic, Message, format_message, parse_message
+from support.ipvs.strategies import KEYS, entries, services
 
 from lvskeeper.core.ipvs.codec import decode_dump
 from lvskeeper.core.ipvs.codec.decode import NO_PREFIX, prefix_of, read_destination, read_service

@@ -1,5 +1,5 @@
 from msgspec.structs import replace
-from support.ipvs_strategies import KEYS
+from support.ipvs.strategies import KEYS
 
 from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE

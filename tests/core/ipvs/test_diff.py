@@ -2,10 +2,10 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from support.fake_ipvs import EST_DEFAULT, FakeIpvs
-from support.ipvs_entries import dest, effects
-from support.ipvs_entries import entry as entry_of
-from support.ipvs_strategies import KEYS, tables
+from support.ipvs.entries import dest, effects
+from support.ipvs.entries import entry as entry_of
+from support.ipvs.fake_ipvs import EST_DEFAULT, FakeIpvs
+from support.ipvs.strategies import KEYS, tables
 
 from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits

@@ -1,6 +1,6 @@
 """The steps that make the kernel forget the connections of failed servers, and of no others."""
 
-from support.ipvs_strategies import KEYS
+from support.ipvs.strategies import KEYS
 
 from lvskeeper.core.ipvs.expiry import plan_expiry
 from lvskeeper.core.ipvs.operation import AddDest, DelDest

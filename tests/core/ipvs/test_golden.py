@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 from msgspec.structs import astuple
-from support.ipvs_captures import CAPTURES, Recorded, everything, recorded
-from support.netlink_tree import format_message, parse_message
+from support.ipvs.captures import CAPTURES, Recorded, everything, recorded
+from support.ipvs.netlink_tree import format_message, parse_message
 
 from lvskeeper import netlink
 from lvskeeper.core.ipvs.codec import decode_dump

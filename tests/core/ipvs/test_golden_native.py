@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 import pytest
-from support.ipvs_captures import Recorded, recorded
+from support.ipvs.captures import Recorded, recorded
 
 from lvskeeper.core.ipvs.codec.decode import (
     EST_TIMEOUT,

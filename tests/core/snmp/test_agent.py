@@ -6,7 +6,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from support.snmp_site import LVSKEEPER, K, needs_snmpd, snmp_site
+from support.observe.snmp_site import LVSKEEPER, K, needs_snmpd, snmp_site
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.snmp.agentx import TOO_BIG

@@ -5,7 +5,7 @@ import socket
 from collections import Counter
 
 import pytest
-from support.snmp_site import needs_snmpd, snmp_site
+from support.observe.snmp_site import needs_snmpd, snmp_site
 from support.waiting import wait_until
 
 from lvskeeper.lab.netns import inside

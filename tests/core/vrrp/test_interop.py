@@ -9,12 +9,12 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from support.keepalived_program import keepalived_version
-from support.stories import Story, side_by_side
-from support.vrrp_decisions import recording
-from support.vrrp_duel import Duel, Match, all_kinds, match
-from support.vrrp_lan import HAS_KEEPALIVED, OWN, THEIRS
-from support.vrrp_net import HERE4
+from support.harness.stories import Story, side_by_side
+from support.keepalived.program import keepalived_version
+from support.vrrp.decisions import recording
+from support.vrrp.duel import Duel, Match, all_kinds, match
+from support.vrrp.lan import HAS_KEEPALIVED, OWN, THEIRS
+from support.vrrp.two_hosts import HERE4
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev

@@ -8,10 +8,10 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 import pytest
-from support.frr import Router, frr, knows_both_checksums
-from support.vrrp_duel import Duel, Match
-from support.vrrp_lan import HAS_KEEPALIVED, OWN, PROMPT, lan
-from support.vrrp_net import THERE4
+from support.vrrp.duel import Duel, Match
+from support.vrrp.frr import Router, frr, knows_both_checksums
+from support.vrrp.lan import HAS_KEEPALIVED, OWN, PROMPT, lan
+from support.vrrp.two_hosts import THERE4
 from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon

@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
-from support.stories import Story, side_by_side
-from support.vrrp_duel import Duel, Match, all_kinds, match
-from support.vrrp_lan import HAS_KEEPALIVED, OWN, SECOND, THEIRS, Announced, wait_until
-from support.vrrp_net import DEVICE, HERE_LINK, THERE_LINK
+from support.harness.stories import Story, side_by_side
+from support.vrrp.duel import Duel, Match, all_kinds, match
+from support.vrrp.lan import HAS_KEEPALIVED, OWN, SECOND, THEIRS, Announced, wait_until
+from support.vrrp.two_hosts import DEVICE, HERE_LINK, THERE_LINK
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.states import State

@@ -12,12 +12,12 @@ from tempfile import mkdtemp
 from typing import Final, final
 
 import pytest
-from support.frr import HAS_FRR, LINK_LOCAL, Frr, Router, frr
-from support.stories import Story, side_by_side
-from support.vrrp_duel import TROUBLES, Duel, expect_take_over, expect_timer
-from support.vrrp_lan import BRIDGE, OWN, PROMPT, THEIRS, Lan, lan, wait_until
-from support.vrrp_net import HERE_LINK
-from support.vrrp_watch import check_frames
+from support.harness.stories import Story, side_by_side
+from support.vrrp.duel import TROUBLES, Duel, expect_take_over, expect_timer
+from support.vrrp.frame_checks import check_frames
+from support.vrrp.frr import HAS_FRR, LINK_LOCAL, Frr, Router, frr
+from support.vrrp.lan import BRIDGE, OWN, PROMPT, THEIRS, Lan, lan, wait_until
+from support.vrrp.two_hosts import HERE_LINK
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.states import Cause

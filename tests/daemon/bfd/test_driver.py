@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace
+from support.networks.fullnat_net import empty_namespace
 from support.waiting import until
 
 from lvskeeper.core.bfd.spec import SessionSpec

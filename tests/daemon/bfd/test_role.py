@@ -4,8 +4,8 @@ import os
 import signal
 
 import pytest
-from support.bfd_peers import Role, ending
-from support.vrrp_net import HERE4, HERE_LINK, THERE4, THERE_LINK, two_hosts
+from support.vrrp.bfd_peers import Role, ending
+from support.vrrp.two_hosts import HERE4, HERE_LINK, THERE4, THERE_LINK, two_hosts
 
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
 

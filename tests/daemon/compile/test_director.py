@@ -1,6 +1,6 @@
 import msgspec
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.config.model.config import (

@@ -1,7 +1,7 @@
 """Real servers with several ports: with DR they are one entry, with NAT they are not."""
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director

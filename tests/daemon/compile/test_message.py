@@ -1,7 +1,7 @@
 """The message for the director describes real servers that are alike once."""
 
 import msgspec
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_message

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.hung_directory import hung
+from support.daemon.hung_user_database import hung
+from support.daemon.running_supervisor import GOOD, Running, messages, running
+from support.harness.steady_clock import real_time
 from support.paths import ROOT
-from support.steady_clock import real_time
-from support.supervised import GOOD, Running, messages, running
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.client import STATUSES, Client

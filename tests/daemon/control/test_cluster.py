@@ -12,8 +12,8 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.cluster_nodes import TOKEN, Supervisor, certificate, make_files, spec_of, together
-from support.http_servers import free_port
+from support.pair.cluster_nodes import TOKEN, Supervisor, certificate, make_files, spec_of, together
+from support.traffic.http_servers import free_port
 from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.control import node_client

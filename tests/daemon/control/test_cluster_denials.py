@@ -5,8 +5,8 @@ import contextlib
 
 import msgspec
 import pytest
-from support.cluster_nodes import Supervisor, make_files, spec_of, state
-from support.http_servers import free_port
+from support.pair.cluster_nodes import Supervisor, make_files, spec_of, state
+from support.traffic.http_servers import free_port
 from support.waiting import until
 
 from lvskeeper.core.access.denials import Denial, Denials

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.cluster_nodes import TOKEN, Supervisor, health, make_files, spec_of, state
-from support.http_servers import free_port
-from support.supervised import GOOD, messages, running
+from support.daemon.running_supervisor import GOOD, messages, running
+from support.pair.cluster_nodes import TOKEN, Supervisor, health, make_files, spec_of, state
+from support.traffic.http_servers import free_port
 from support.waiting import LIMIT, until
 
 from lvskeeper.cli.main import main
@@ -192,7 +192,7 @@ async def test_without_a_cluster_it_says_what_is_missing(
         make_files(tmp_path, OWN, "two")
         text = text_of(tmp_path, free_port())
         settings = partial(Settings, dry_run=True)
-        monkeypatch.setattr("support.supervised.Settings", settings)
+        monkeypatch.setattr("support.daemon.running_supervisor.Settings", settings)
     async with running(tmp_path, text) as daemon:
         await daemon.until("daemon_ready")
         await until((tmp_path / "control.sock").exists)

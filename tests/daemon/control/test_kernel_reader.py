@@ -5,9 +5,9 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.incidents import SITE, Incident
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
+from support.observe.incidents import SITE, Incident
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.types import (

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support.incidents import Incident
-from support.scraping import get
+from support.observe.incidents import Incident
+from support.observe.scraping import get
 
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.control.listen import open_web

@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from support.browser import PROGRAM, browser
-from support.busy_site import DOWN, BusySite
-from support.director_site import Listener
-from support.fullnat_net import namespace
-from support.toa import without_ipvs
-from support.vrrp_net import two_hosts
-from support.vrrp_site import VIP, instance
+from support.daemon.director_site import Listener
+from support.kernel.toa import without_ipvs
+from support.networks.fullnat_net import namespace
+from support.observe.browser import PROGRAM, browser
+from support.observe.busy_site import DOWN, BusySite
+from support.vrrp.daemon_site import VIP, instance
+from support.vrrp.two_hosts import two_hosts
 from support.waiting import LIMIT
 
 from lvskeeper.daemon.control.listen import open_web

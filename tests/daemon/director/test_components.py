@@ -8,11 +8,11 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.director_site import PORTS, Site, configuration, site
-from support.every_component import EVERYTHING, network
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import run
-from support.toa import NEEDS_PROGRAMS
+from support.daemon.director_site import PORTS, Site, configuration, site
+from support.daemon.every_component import EVERYTHING, network
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import run
 from support.waiting import until
 
 from lvskeeper.core.access.rules import TABLE

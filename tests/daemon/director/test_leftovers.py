@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.director_site import PORTS, configuration, listening, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.toa import NEEDS_PROGRAMS
+from support.daemon.director_site import PORTS, configuration, listening, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.cli.main import main
 from lvskeeper.core.ipvs.dialect import MAINLINE

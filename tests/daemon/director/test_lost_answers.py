@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 import pytest
-from support import kernel_tables
-from support.director_site import PORTS, Site, configuration, listening, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.lost_answers import LostAnswers
+from support.daemon.director_site import PORTS, Site, configuration, listening, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel import kernel_tables
+from support.kernel.lost_answers import LostAnswers
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.dialect import MAINLINE

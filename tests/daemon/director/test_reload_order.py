@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.director_site import Site, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.toa import NEEDS_PROGRAMS
+from support.daemon.director_site import Site, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import MAINLINE

@@ -21,9 +21,9 @@ from typing import Any
 import msgspec
 import pytest
 from msgspec.structs import replace
-from support.director_site import PORTS, configuration, listening, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
+from support.daemon.director_site import PORTS, configuration, listening, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.cpu_placement import uncovered

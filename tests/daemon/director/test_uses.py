@@ -1,7 +1,7 @@
 """Which budget the probes of a real server draw on."""
 
 import pytest
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.core.ipvs.types import DestKey

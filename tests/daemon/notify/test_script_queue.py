@@ -12,8 +12,8 @@ from pathlib import Path
 import msgspec
 import pytest
 import pytest_asyncio
+from support.harness.process_state import alive
 from support.paths import ROOT
-from support.processes import alive
 from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.ipc.packets import PacketSocket, packet_pair

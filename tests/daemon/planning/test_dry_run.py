@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.director_site import PORTS, Site, configuration, listening, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
+from support.daemon.director_site import PORTS, Site, configuration, listening, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Stop, Stopped

@@ -3,8 +3,8 @@
 import contextlib
 
 import pytest
-from support.fullnat_net import empty_namespace
-from support.toa import NEEDS_PROGRAMS
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.planning.change import Effect

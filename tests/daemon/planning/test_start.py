@@ -6,9 +6,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.config.load import load
 from lvskeeper.core.ipvs.dialect import MAINLINE

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from support.hung_directory import hung
-from support.processes import alive
-from support.steady_clock import unqueued_time
+from support.daemon.hung_user_database import hung
+from support.harness.process_state import alive
+from support.harness.steady_clock import unqueued_time
 from support.waiting import LIMIT, until
 
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec

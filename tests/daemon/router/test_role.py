@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import LIMIT, until
 
 from lvskeeper.core.fullnat.ruleset import Ruleset, render

@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from support.ipvs_entries import key
+from support.ipvs.entries import key
 
 from lvskeeper.core.ipvs.fast_traffic import Counts, Tally
 from lvskeeper.core.ipvs.types import DestKey

@@ -4,7 +4,7 @@ import signal
 import socket
 import subprocess
 
-from support.processes import alive
+from support.harness.process_state import alive
 from support.waiting import wait_until
 
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error, describe_status, fork_child

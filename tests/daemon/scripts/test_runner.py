@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from support.own_user import NOBODY, as_nobody
+from support.daemon.own_user import NOBODY, as_nobody
+from support.harness.process_state import alive
 from support.paths import ROOT
-from support.processes import alive
 from support.waiting import until
 
 from lvskeeper.daemon.scripts import host_client

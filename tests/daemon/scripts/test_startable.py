@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from support.commands import command
+from support.daemon.commands import command
 
 from lvskeeper.cli.as_keepalived.main import main as keepalived
 from lvskeeper.daemon.scripts.host import RunOptions

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
-from support.supervised import GOOD, running
+from support.daemon.running_supervisor import GOOD, running
 from support.waiting import LIMIT
 
 from lvskeeper.daemon.ipc.requests import RequestError, Response

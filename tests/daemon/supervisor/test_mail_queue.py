@@ -9,7 +9,7 @@ from email.policy import default
 import pytest
 import pytest_asyncio
 from aiosmtpd.smtp import SMTP, Envelope, Session
-from support.steady_clock import real_time
+from support.harness.steady_clock import real_time
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.states import State

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.supervised import GOOD, Running, messages, running
+from support.daemon.running_supervisor import GOOD, Running, messages, running
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.supervised import GOOD, messages, running
+from support.daemon.running_supervisor import GOOD, messages, running
 from support.waiting import LIMIT, until
 
 from lvskeeper.cli.main import main

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.supervised import GOOD, running
+from support.daemon.running_supervisor import GOOD, running
 from support.waiting import LIMIT
 
 from lvskeeper.daemon.ipc.channel import Applied, Heartbeat

@@ -11,9 +11,9 @@ from typing import TypeVar
 
 import pytest
 import pytest_asyncio
+from support.harness.process_state import alive, state
+from support.harness.steady_clock import loop_delays
 from support.paths import ROOT, TESTS
-from support.processes import alive, state
-from support.steady_clock import loop_delays
 from support.waiting import LIMIT, until
 
 from lvskeeper.core.vrrp.tracking.priority import (

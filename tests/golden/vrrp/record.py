@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from support.fullnat_net import namespace
-from support.keepalived_program import pid_files
+from support.keepalived.program import pid_files
+from support.networks.fullnat_net import namespace
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace

@@ -14,7 +14,7 @@ from typing import Final
 
 from golden.vrrp.record import FOLDER, LISTENER, SPEAKER, Scenario, pair, start_keepalived
 from msgspec.structs import replace
-from support.fullnat_net import namespace
+from support.networks.fullnat_net import namespace
 
 from lvskeeper.checksum import internet_sum as checksum
 from lvskeeper.core.vrrp.types import Advert

@@ -5,8 +5,8 @@ import gc
 import socket
 
 import pytest
-from support.fullnat_net import empty_namespace, run
-from support.toa import NEEDS_PROGRAMS
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.errors import OperatorError

@@ -1,8 +1,8 @@
 """This kernel and the oldest kernel of the tests accept each eBPF program."""
 
 import pytest
+from support.kernel.toa import NEEDS_PROGRAMS
 from support.paths import ROOT
-from support.toa import NEEDS_PROGRAMS
 
 from lvskeeper.kernel.bpf.libbpf import Programs
 

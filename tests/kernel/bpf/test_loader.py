@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.fullnat_net import empty_namespace, run
-from support.own_user import as_nobody
+from support.daemon.own_user import as_nobody
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import empty_namespace, run
 from support.paths import ROOT
-from support.toa import NEEDS_PROGRAMS
 from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError

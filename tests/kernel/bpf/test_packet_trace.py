@@ -4,7 +4,7 @@ import socket
 from collections.abc import Iterator
 
 import pytest
-from support.tracing import NEEDS_PROGRAM
+from support.observe.tracing import NEEDS_PROGRAM
 from support.waiting import wait_until
 
 from lvskeeper.core.trace.steps import TCP, Endpoint, Flag, Place, Step

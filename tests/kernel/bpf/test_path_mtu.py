@@ -11,8 +11,8 @@ import threading
 from pathlib import Path
 
 import pytest
-from support.fullnat_net import namespace, run
-from support.toa import NEEDS_PROGRAMS
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import namespace, run
 
 from lvskeeper.core.fullnat.toa import ToaTables
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey

@@ -10,8 +10,9 @@ from ipaddress import ip_network
 from pathlib import Path
 
 import pytest
-from support.asking import family_of
-from support.fullnat_net import (
+from support.kernel.offloads import set_offload
+from support.kernel.toa import NEEDS_PROGRAMS, place
+from support.networks.fullnat_net import (
     CLIENT,
     DIRECTOR,
     LIPS4,
@@ -32,9 +33,8 @@ from support.fullnat_net import (
     run,
     translating,
 )
-from support.handshake import FORK, Handshake, mac_address, toa
-from support.offloads import set_offload
-from support.toa import NEEDS_PROGRAMS, place
+from support.traffic.handshake import FORK, Handshake, mac_address, toa
+from support.traffic.single_requests import family_of
 from support.waiting import LIMIT
 
 from lvskeeper.core.fullnat.ruleset import Ruleset, render

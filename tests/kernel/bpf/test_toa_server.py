@@ -4,9 +4,9 @@ import contextlib
 from ipaddress import ip_network
 
 import pytest
-from support.fullnat_net import DIRECTOR, PORT, SERVER, SERVER4, SERVER6, Network, run
-from support.handshake import FORK, USUAL, Handshake, mac_address, toa
-from support.toa import NEEDS_PROGRAMS, place
+from support.kernel.toa import NEEDS_PROGRAMS, place
+from support.networks.fullnat_net import DIRECTOR, PORT, SERVER, SERVER4, SERVER6, Network, run
+from support.traffic.handshake import FORK, USUAL, Handshake, mac_address, toa
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.toa_server import disable, enable, status

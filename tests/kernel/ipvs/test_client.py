@@ -6,11 +6,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from support.bigtable import big_table
-from support.fake_ipvs import EST_DEFAULT, FAMILY, FakeIpvs, FakeSocket
-from support.ipvs_captures import recorded
-from support.ipvs_entries import effects
-from support.ipvs_strategies import KEYS, tables
+from support.ipvs.big_table import big_table
+from support.ipvs.captures import recorded
+from support.ipvs.entries import effects
+from support.ipvs.fake_ipvs import EST_DEFAULT, FAMILY, FakeIpvs, FakeSocket
+from support.ipvs.strategies import KEYS, tables
 
 from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.bigtable import big_table
-from support.fake_ipvs import FakeIpvs
-from support.ipvs_entries import dest, effects, entry, key
-from support.ipvs_strategies import KEYS, tables
+from support.ipvs.big_table import big_table
+from support.ipvs.entries import dest, effects, entry, key
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.strategies import KEYS, tables
 
 from lvskeeper.core.ipvs.dialect import MAINLINE, Dialect
 from lvskeeper.core.ipvs.diff import diff

@@ -9,8 +9,8 @@ from typing import Any, final
 import pyroute2
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import namespace
-from support.vrrp_net import DEVICE, HERE4, two_hosts
+from support.networks.fullnat_net import namespace
+from support.vrrp.two_hosts import DEVICE, HERE4, two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import namespace
-from support.vrrp_net import DEVICE, two_hosts
+from support.networks.fullnat_net import namespace
+from support.vrrp.two_hosts import DEVICE, two_hosts
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL, HeldAddress, Route, Rule

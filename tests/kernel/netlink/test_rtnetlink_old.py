@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import final
 
 import pytest
-from support.fullnat_net import empty_namespace, run
-from support.old_kernel import spoil_unknown
+from support.kernel.old_kernel import spoil_unknown
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.kernel.netlink.channel import open_route_socket

@@ -8,7 +8,7 @@ from typing import Any
 
 import pyroute2
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.kernel.netlink.rtnetlink_codec import PresentAddress

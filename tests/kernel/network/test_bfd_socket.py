@@ -5,7 +5,7 @@ import socket
 from contextlib import closing
 
 import pytest
-from support.fullnat_net import empty_namespace
+from support.networks.fullnat_net import empty_namespace
 from support.waiting import LIMIT
 
 from lvskeeper.core.bfd.packet import SINGLE_HOP_PORT, Packet, State, encode

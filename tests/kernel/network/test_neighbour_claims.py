@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from support.vrrp_net import inside, two_hosts
+from support.vrrp.two_hosts import inside, two_hosts
 from support.waiting import LIMIT
 
 from lvskeeper.kernel.network.neighbour_claims import MAX_NETWORKS, Claim, ClaimReceiver

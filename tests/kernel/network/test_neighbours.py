@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.vrrp_net import DEVICE, HERE4, HERE6, inside, two_hosts
+from support.vrrp.two_hosts import DEVICE, HERE4, HERE6, inside, two_hosts
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.wire.announcement_frames import gratuitous_arp, unsolicited_advertisement

@@ -1,7 +1,7 @@
 """What the kernel refuses, tried in a copy of the network."""
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route
 from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.fullnat_net import namespace
-from support.vrrp_net import DEVICE, two_hosts
+from support.networks.fullnat_net import namespace
+from support.vrrp.two_hosts import DEVICE, two_hosts
 from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 import pytest
-from support.vrrp_net import (
+from support.vrrp.two_hosts import (
     DEVICE,
     HERE4,
     HERE6,

@@ -4,9 +4,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from support.frr import HAS_FRR, LINK_LOCAL, Router, frr
-from support.tshark import HAS_TSHARK, listen
-from support.vrrp_net import DEVICE, HERE4, inside, receive_packets, two_hosts
+from support.vrrp.frr import HAS_FRR, LINK_LOCAL, Router, frr
+from support.vrrp.tshark import HAS_TSHARK, listen
+from support.vrrp.two_hosts import DEVICE, HERE4, inside, receive_packets, two_hosts
 
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.core.vrrp.wire.validate import Received

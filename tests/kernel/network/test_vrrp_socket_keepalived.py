@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.keepalived_program import pid_files
-from support.vrrp_net import (
+from support.keepalived.program import pid_files
+from support.vrrp.two_hosts import (
     HERE4,
     HERE6,
     HERE_LINK,

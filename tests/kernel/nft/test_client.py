@@ -12,10 +12,10 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace, run
-from support.ipvs_entries import key
-from support.lost_answers import LostAnswers
-from support.nft_gate import NftGate
+from support.ipvs.entries import key
+from support.kernel.lost_answers import LostAnswers
+from support.kernel.nft_gate import NftGate
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import LIMIT
 
 from lvskeeper.core.fullnat.defence import Defences

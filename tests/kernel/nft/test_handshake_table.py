@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import DIRECTOR, Network, run
+from support.networks.fullnat_net import DIRECTOR, Network, run
 
 from lvskeeper.core.ipvs.types import DestKey, TunnelType
 from lvskeeper.core.redispatch.paths import Method, Path, tunnels_of

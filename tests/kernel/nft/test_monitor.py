@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.monitor import Overrun

@@ -4,7 +4,7 @@ import contextlib
 import socket
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.kernel.conntrack.own_entries import OwnEntries

@@ -5,7 +5,7 @@ import socket
 import time
 
 import pytest
-from support.fullnat_net import (
+from support.networks.fullnat_net import (
     CLIENT,
     DIRECTOR,
     SERVER,

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import LIMIT
 
 from lvskeeper.errors import ExitStatus, OperatorError

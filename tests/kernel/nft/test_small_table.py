@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.nft.small_table import SmallTable

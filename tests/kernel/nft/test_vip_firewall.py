@@ -9,8 +9,8 @@ import time
 from collections.abc import Iterator
 
 import pytest
-from support.fullnat_net import namespace, run
-from support.vrrp_net import DEVICE, HERE4, HERE6, two_hosts
+from support.networks.fullnat_net import namespace, run
+from support.vrrp.two_hosts import DEVICE, HERE4, HERE6, two_hosts
 from support.waiting import LIMIT
 
 from lvskeeper.core.fullnat.ruleset import Ruleset, render

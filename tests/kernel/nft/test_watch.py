@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.daemon.compile.load import load_file

@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from support.own_user import as_nobody
+from support.daemon.own_user import as_nobody
 from support.paths import ROOT
 
 from lvskeeper.kernel.system.config_files import LocalFiles

@@ -4,7 +4,7 @@ import subprocess
 import sys
 
 import pytest
-from support import old_kernel
+from support.kernel import old_kernel
 from support.waiting import LIMIT
 
 from lvskeeper.kernel.system import older_kernels

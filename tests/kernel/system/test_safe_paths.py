@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.commands import command
+from support.daemon.commands import command
 from support.paths import ROOT
 
 from lvskeeper.daemon.control import process as control

@@ -4,7 +4,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import pytest
-from support.fullnat_net import empty_namespace
+from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.kernel.system.sysctls import (

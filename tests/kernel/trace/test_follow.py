@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.tracing import connection
+from support.observe.tracing import connection
 
 from lvskeeper.core.trace.connections import Connections
 from lvskeeper.core.trace.findings import Cause, Explanation

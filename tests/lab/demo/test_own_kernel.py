@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from support import users_machine
+from support.kernel import users_machine
 
 from lvskeeper.lab.vm.kernels import inside_vm
 

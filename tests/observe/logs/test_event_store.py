@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.commands import command
+from support.daemon.commands import command
 
 from lvskeeper.observe.events.event_ring import Entry
 from lvskeeper.observe.logs import event_store

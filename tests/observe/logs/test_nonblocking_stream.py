@@ -7,7 +7,7 @@ import socket
 from pathlib import Path
 
 import pytest
-from support.steady_clock import unqueued_time
+from support.harness.steady_clock import unqueued_time
 from support.waiting import LIMIT
 
 from lvskeeper.observe.events.event import Level

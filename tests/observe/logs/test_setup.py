@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.steady_clock import unqueued_time
+from support.harness.steady_clock import unqueued_time
 from support.waiting import wait_until
 
 from lvskeeper.errors import OperatorError

@@ -6,9 +6,9 @@ import re
 import pytest
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
-from support.incidents import SITE, Incident
+from support.observe.incidents import SITE, Incident
+from support.observe.metric_bounds import series_of
 from support.paths import ROOT
-from support.sane_metrics import series_of
 
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.kernel.ipvs.proc import Backend, IpvsTraffic, Totals

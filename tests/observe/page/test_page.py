@@ -6,8 +6,8 @@ from math import isnan, nan
 
 import pytest
 from msgspec.structs import replace
-from support.busy_site import DROPPED, BusySite
-from support.incidents import Incident
+from support.observe.busy_site import DROPPED, BusySite
+from support.observe.incidents import Incident
 
 from lvskeeper.observe.page import history as module
 from lvskeeper.observe.page.graphs import graph, last_drop, number

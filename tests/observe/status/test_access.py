@@ -2,7 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from support.incidents import Incident
+from support.observe.incidents import Incident
 
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts

@@ -2,7 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from support.incidents import Incident
+from support.observe.incidents import Incident
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.spec import Phase

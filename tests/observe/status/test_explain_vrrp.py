@@ -2,7 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from support.incidents import SITE, Incident
+from support.observe.incidents import SITE, Incident
 
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.status.explain_vrrp import CURES, explain_instance

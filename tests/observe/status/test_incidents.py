@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 
 import pytest
-from support.incidents import SITE, START, Incident
+from support.observe.incidents import SITE, START, Incident
 from support.paths import GOLDEN
 
 from lvskeeper.cli.commands.events import line_of

@@ -6,7 +6,7 @@ from functools import cache
 import msgspec
 from sim.election.code import CURRENT
 from sim.election.network import BACK, FRONT, NETWORKS, OWN, VIRTUAL
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router

@@ -16,7 +16,7 @@ from sim.farm.ipvs import Service
 from sim.farm.network import CLIENT_TIMEOUT, Network
 from sim.farm.servers import Probes, Server
 from sim.farm.stories import ABUSER, VIP, address_of
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director

@@ -1,7 +1,7 @@
 """What a backup does when BFD finds its master dead."""
 
 import pytest
-from support.vrrp import HIGH, KEY, LOW, START, advert, backup, expire, spec
+from support.vrrp.machine_shorthand import HIGH, KEY, LOW, START, advert, backup, expire, spec
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev

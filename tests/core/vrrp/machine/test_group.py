@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from support.vrrp import HIGH, KEY, LOW, advert, spec
+from support.vrrp.machine_shorthand import HIGH, KEY, LOW, advert, spec
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev

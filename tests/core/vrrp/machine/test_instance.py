@@ -3,7 +3,17 @@
 from typing import Any, get_args
 
 import pytest
-from support.vrrp import HIGH, KEY, LOW, OWN_IP, advert, backup, expire, master, spec
+from support.vrrp.machine_shorthand import (
+    HIGH,
+    KEY,
+    LOW,
+    OWN_IP,
+    advert,
+    backup,
+    expire,
+    master,
+    spec,
+)
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev

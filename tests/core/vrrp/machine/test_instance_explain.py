@@ -1,7 +1,7 @@
 """The one line that says why."""
 
 import pytest
-from support.vrrp import HIGH, LOW, advert, backup, master, spec
+from support.vrrp.machine_shorthand import HIGH, LOW, advert, backup, master, spec
 
 from lvskeeper.core.vrrp.explain import explain
 from lvskeeper.core.vrrp.machine import events as ev

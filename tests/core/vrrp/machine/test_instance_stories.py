@@ -1,7 +1,17 @@
 """Stalls, contention, two owners, preemption: the ways in which pairs go wrong in real life."""
 
 import pytest
-from support.vrrp import HIGH, KEY, LOW, OWN_IP, advert, backup, expire, master, spec
+from support.vrrp.machine_shorthand import (
+    HIGH,
+    KEY,
+    LOW,
+    OWN_IP,
+    advert,
+    backup,
+    expire,
+    master,
+    spec,
+)
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev

@@ -5,7 +5,7 @@ from math import inf
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.vrrp import HIGH, KEY, LOW, advert, backup, expire, master, spec
+from support.vrrp.machine_shorthand import HIGH, KEY, LOW, advert, backup, expire, master, spec
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev

@@ -3,7 +3,7 @@
 from math import inf
 
 import pytest
-from support.vrrp import KEY, LOW, START, advert, spec
+from support.vrrp.machine_shorthand import KEY, LOW, START, advert, spec
 
 from lvskeeper.core.vrrp.machine.effects import SendAdvert
 from lvskeeper.core.vrrp.machine.router import Router

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from support.vrrp_captures import capture, captured
+from support.vrrp.captures import capture, captured
 
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.core.vrrp.wire.auth import (

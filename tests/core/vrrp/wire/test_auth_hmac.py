@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 from support.paths import GOLDEN
-from support.vrrp_hmac import (
+from support.vrrp.hmac_adverts import (
     ADVERT2,
     ADVERT3,
     ADVERT6,

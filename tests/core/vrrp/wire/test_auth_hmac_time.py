@@ -6,7 +6,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from support.vrrp_hmac import AUTH, MONOTONIC, OLD_KEY, VIP4, WALL, arrived, judge, noted, why, wire
+from support.vrrp.hmac_adverts import (
+    AUTH,
+    MONOTONIC,
+    OLD_KEY,
+    VIP4,
+    WALL,
+    arrived,
+    judge,
+    noted,
+    why,
+    wire,
+)
 
 from lvskeeper.core.vrrp.wire.auth_hmac import MAX_SENDERS, ReplayGuard, next_sequence
 from lvskeeper.core.vrrp.wire.validate import Accepted, NoteKind, Peer, RejectKind, Rules, validate

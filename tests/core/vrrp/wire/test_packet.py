@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
-from support.vrrp_captures import Captured, captured
+from support.vrrp.captures import Captured, captured
 
 from lvskeeper.checksum import internet_sum
 from lvskeeper.core.vrrp.types import Advert

@@ -1,8 +1,8 @@
 """A third opinion: tshark reads what we encode, and what was recorded, as we do."""
 
 import pytest
-from support.tshark import HAS_TSHARK, decode
-from support.vrrp_captures import captured
+from support.vrrp.captures import captured
+from support.vrrp.tshark import HAS_TSHARK, decode
 
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind

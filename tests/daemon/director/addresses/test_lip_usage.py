@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.lone_component import director_for
+from support.daemon.lone_component import director_for
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.fullnat.capacity import TRIES, Room, Snapshot, State
 from lvskeeper.core.ipvs.desired import render_entry

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TypeVar
 
 import pytest
-from support.fullnat_net import DIRECTOR, OTHER_LIP4, SERVER4, STAND_IN, VIP4, Network, run
+from support.networks.fullnat_net import DIRECTOR, OTHER_LIP4, SERVER4, STAND_IN, VIP4, Network, run
 
 from lvskeeper.daemon.director.addresses import local_addresses as addresses
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses

@@ -1,6 +1,6 @@
 import pytest
 from msgspec.structs import replace
-from support.ipvs_entries import entry
+from support.ipvs.entries import entry
 
 from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import QuorumLost

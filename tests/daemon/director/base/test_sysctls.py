@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits

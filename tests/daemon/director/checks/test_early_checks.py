@@ -8,10 +8,9 @@ from itertools import islice
 from pathlib import Path
 
 import pytest
-from support.director_site import site
-from support.fake_ipvs import FakeIpvs
-from support.flood import Kind, packets
-from support.fullnat_net import (
+from support.daemon.director_site import site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import (
     CLIENT,
     CLIENT4,
     DIRECTOR,
@@ -22,6 +21,7 @@ from support.fullnat_net import (
     Network,
     run,
 )
+from support.traffic.flood import Kind, packets
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.redispatch.budget import STRICT_LIMIT

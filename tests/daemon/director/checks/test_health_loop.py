@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from support import waiting
-from support.fullnat_net import empty_namespace, run
-from support.http_servers import answer, blackhole, free_port, http, serving, tcp
-from support.replacing import replace
+from support.harness.replace_fields import replace
+from support.networks.fullnat_net import empty_namespace, run
+from support.traffic.http_servers import answer, blackhole, free_port, http, serving, tcp
 from support.waiting import LIMIT
 
 from lvskeeper.core.health.checker import State

@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from support.processes import alive, state
-from support.replacing import replace
-from support.steady_clock import TICK, loop_delays
+from support.harness.process_state import alive, state
+from support.harness.replace_fields import replace
+from support.harness.steady_clock import TICK, loop_delays
 from support.waiting import until
 
 from lvskeeper.core.health import spec as spec_module

@@ -4,8 +4,8 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from support.fullnat_net import empty_namespace
-from support.lone_component import director_for
+from support.daemon.lone_component import director_for
+from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.daemon.director.programs import attached_programs
 from lvskeeper.daemon.director.programs.attached_programs import ROUTES_INTERVAL, AttachedPrograms

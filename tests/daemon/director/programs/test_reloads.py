@@ -8,10 +8,10 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.director_site import PORTS, Site, configuration, listening, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.toa import NEEDS_PROGRAMS
+from support.daemon.director_site import PORTS, Site, configuration, listening, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import LIMIT, PAUSE
 
 from lvskeeper.core.ipvs.dialect import MAINLINE

@@ -4,11 +4,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.director_site import site
-from support.dr_servers import BARE, VIP, dr_servers, place, text
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import namespace, run
-from support.toa import NEEDS_PROGRAMS
+from support.daemon.director_site import site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.networks.fullnat_net import namespace, run
+from support.traffic.dr_servers import BARE, VIP, dr_servers, place, text
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Stop, Stopped

@@ -5,10 +5,10 @@ import time
 from pathlib import Path
 
 import pytest
-from support.director_site import Site, site
-from support.fake_ipvs import FakeIpvs
-from support.firewalls import FIREWALLS
-from support.fullnat_net import empty_namespace, run
+from support.daemon.director_site import Site, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel.firewall_rule_sets import FIREWALLS
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.daemon.director.rules import firewalls
 from lvskeeper.daemon.director.rules.firewalls import Firewalls

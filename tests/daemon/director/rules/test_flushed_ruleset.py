@@ -4,9 +4,9 @@ import asyncio
 import socket
 
 import pytest
-from support.director_site import site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import (
+from support.daemon.director_site import site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import (
     CLIENT,
     DIRECTOR,
     SERVER4,

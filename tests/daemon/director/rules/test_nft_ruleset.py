@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace, run
-from support.nft_gate import NftGate
+from support.kernel.nft_gate import NftGate
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey

@@ -17,16 +17,16 @@ from msgspec.json import decode
 from scapy.layers.inet import IP, TCP
 from scapy.layers.inet6 import IPv6
 from scapy.layers.l2 import Ether
-from support.asking import ask
-from support.director_site import Site, site
-from support.fake_ipvs import FakeIpvs
-from support.flood import Flood, Kind, packets
-from support.fullnat_net import namespace
-from support.speaker import SACK, TIMESTAMPS, WSCALE, Agreed
-from support.steady_clock import unqueued_time
-from support.toa import NEEDS_PROGRAMS
+from support.daemon.director_site import Site, site
+from support.harness.steady_clock import unqueued_time
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.kernel.toa import NEEDS_PROGRAMS
+from support.kernel.xdp import receiving_xdp
+from support.networks.fullnat_net import namespace
+from support.traffic.flood import Flood, Kind, packets
+from support.traffic.greeting_server import SACK, TIMESTAMPS, WSCALE, Agreed
+from support.traffic.single_requests import ask
 from support.waiting import LIMIT
-from support.xdp import receiving_xdp
 
 from lvskeeper.core.fullnat.nft_parts import FLOOD_TIMEOUT
 from lvskeeper.core.ipvs.dialect import MAINLINE

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import wait_until
 
 from lvskeeper.core.fullnat.flood import FLOOD_END_DELAY

@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from support.director_site import Site, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import (
+from support.daemon.director_site import Site, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import (
     CLIENT,
     DIRECTOR,
     SERVER,

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
-from support.bigtable import big_table
-from support.fake_ipvs import FakeIpvs
-from support.ipvs_strategies import KEYS
+from support.ipvs.big_table import big_table
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.ipvs.strategies import KEYS
 
 from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import MAINLINE

@@ -2,9 +2,9 @@
 
 import pytest
 from msgspec.structs import replace
-from support.fake_ipvs import EST_DEFAULT, FakeIpvs
-from support.fullnat_net import empty_namespace, run
-from support.ipvs_strategies import KEYS
+from support.ipvs.fake_ipvs import EST_DEFAULT, FakeIpvs
+from support.ipvs.strategies import KEYS
+from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.ipvs.codec.decode import EST_TIMEOUT, has_attribute
 from lvskeeper.core.ipvs.codec.encode import Command

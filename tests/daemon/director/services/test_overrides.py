@@ -12,9 +12,9 @@ from pathlib import Path
 import msgspec
 import pytest
 import pytest_asyncio
-from support.director_site import PORTS, Site, configuration, listening, site
-from support.fake_ipvs import FakeIpvs
-from support.fullnat_net import empty_namespace, run
+from support.daemon.director_site import PORTS, Site, configuration, listening, site
+from support.ipvs.fake_ipvs import FakeIpvs
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import LIMIT
 
 from lvskeeper.core.ipvs.dialect import MAINLINE

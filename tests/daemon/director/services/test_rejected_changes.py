@@ -2,7 +2,7 @@
 
 import errno
 
-from support.ipvs_strategies import KEYS
+from support.ipvs.strategies import KEYS
 
 from lvskeeper.core.ipvs.operation import AddDest, AddService
 from lvskeeper.core.ipvs.types import Destination, DestKey, Forward, Service

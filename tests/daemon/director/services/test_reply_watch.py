@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
-from support.fake_ipvs import FakeIpvs
+from support.ipvs.fake_ipvs import FakeIpvs
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.types import (

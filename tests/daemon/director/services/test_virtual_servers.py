@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from support.fake_ipvs import FakeIpvs
+from support.ipvs.fake_ipvs import FakeIpvs
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.compile.load import load_file

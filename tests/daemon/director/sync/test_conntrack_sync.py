@@ -13,9 +13,9 @@ from typing import Any, Final, TypeVar
 
 import pytest
 from msgspec.structs import replace
-from support.lone_component import director_for
-from support.processes import alive
-from support.sync_pair import (
+from support.daemon.lone_component import director_for
+from support.harness.process_state import alive
+from support.pair.sync_pair import (
     DOWNLOAD,
     ECHO,
     LOSS,

@@ -3,7 +3,7 @@
 import contextlib
 
 import pytest
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState

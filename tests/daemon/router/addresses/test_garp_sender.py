@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from support.fullnat_net import namespace
-from support.vrrp_net import DEVICE, two_hosts
+from support.networks.fullnat_net import namespace
+from support.vrrp.two_hosts import DEVICE, two_hosts
 from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.announce import Announcement, Place

@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
-from support.fullnat_net import empty_namespace, run
+from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.vrrp.spec import InstanceSpec

@@ -1,10 +1,10 @@
 """The repair of virtual devices ends, even if the kernel never has what was requested."""
 
 import pytest
-from support.fullnat_net import namespace
-from support.memfiles import MemoryFiles
-from support.vrrp_net import DEVICE, two_hosts
-from support.vrrp_site import instance
+from support.config.memory_files import MemoryFiles
+from support.networks.fullnat_net import namespace
+from support.vrrp.daemon_site import instance
+from support.vrrp.two_hosts import DEVICE, two_hosts
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router

@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 from sim.election.setups import Setup
-from support.memfiles import MemoryFiles
+from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router

@@ -1,6 +1,6 @@
 """Which BFD sessions the instances of a router need."""
 
-from support.vrrp import HIGH, KEY, OWN_IP, advert, spec
+from support.vrrp.machine_shorthand import HIGH, KEY, OWN_IP, advert, spec
 
 from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.spec import FastFailover

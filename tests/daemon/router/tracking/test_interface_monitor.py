@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support import kernel_tables
-from support.fullnat_net import namespace
-from support.vrrp_net import DEVICE, HERE4, two_hosts
+from support.kernel import kernel_tables
+from support.networks.fullnat_net import namespace
+from support.vrrp.two_hosts import DEVICE, HERE4, two_hosts
 from support.waiting import until
 
 from lvskeeper.core.vrrp.announce import Announcement
