@@ -65,7 +65,7 @@ chaos: ready-integration ## random faults, alone and in pairs, on two directors 
 
 soak: ready-integration ## random connections and changes through a pair, with and without fast_path (2 hours)
 	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
-		$(PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/test_fast_path_soak.py
+		$(PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/fullnat/test_fast_path_soak.py
 
 fuzz: ready-test ## a million inputs for the configuration language (half an hour)
 	@PYTHONPATH=tests $(PYTHON) -m fuzz

@@ -23,9 +23,12 @@ excused='kernel|needs [A-Za-z]+ [0-9]|x86.64|/dev/net/tun|/shared/'
 # The VMs get the files in turn. These take four fifths of the time, so they come first, in even pairs.
 slowest=(
     tests/lab/demo/test_own_kernel.py
-    tests/chaos/test_trials.py tests/e2e/test_{ebpf_networks,pair,state_sync,director}.py
+    tests/chaos/test_trials.py tests/e2e/fullnat/test_ebpf_networks.py
+    tests/e2e/pair/test_{example_pair,state_sync}.py tests/e2e/fullnat/test_under_requests.py
     tests/core/snmp/test_like_keepalived.py tests/kernel/ipvs/test_client_kernel.py
-    tests/e2e/test_{refusals,syn_rate,unit,fast_path,joined_pair,firewalls,no_fork,secrets,access}.py
+    tests/e2e/{processes/test_refused_starts,defence/test_syn_rate,processes/test_systemd_units}.py
+    tests/e2e/{fullnat/test_fast_path,pair/test_joined_pair,defence/test_firewalls}.py
+    tests/e2e/{processes/test_no_fork,observe/test_secrets,defence/test_access}.py
 )
 vm_limit=7200 # seconds, also on a machine that has other work
 work=$(mktemp -d)

@@ -150,7 +150,7 @@ def test_the_quoted_line_matches_the_logged_line() -> None:
 def test_the_output_of_the_take_over_is_from_the_replayed_session() -> None:
     session = {
         step.command: step.shown
-        for step in steps_of((ROOT / "tests/e2e/first_hour.md").read_text())
+        for step in steps_of((ROOT / "tests/e2e/manual/first_hour.md").read_text())
     }
     steps = steps_of(TEXTS["take-over.md"])
     assert steps

@@ -20,7 +20,7 @@ COMMAND_PAGE = (ROOT / "docs" / "commands.md").read_text()
 
 
 def test_the_first_configuration_is_right(tmp_path: Path) -> None:
-    """tests/e2e/test_first_configuration.py serves a client with it."""
+    """tests/e2e/manual/test_first_configuration.py serves a client with it."""
     (block,) = re.findall(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)
     file = tmp_path / "readme.conf"
     file.write_text(block)
@@ -72,7 +72,7 @@ def test_the_figures_match_the_page_on_performance() -> None:
 
 
 def test_the_error_of_check_is_as_shown(tmp_path, monkeypatch, capsys) -> None:
-    """tests/e2e/test_first_configuration.py compares the other output."""
+    """tests/e2e/manual/test_first_configuration.py compares the other output."""
     (block,) = re.findall(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)
     (tmp_path / "lvskeeper.conf").write_text(block.replace("delay_loop 2", "delay_loop 2s"))
     monkeypatch.chdir(tmp_path)

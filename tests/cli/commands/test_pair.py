@@ -1,4 +1,4 @@
-"""``lvskeeper pair``; tests/e2e/test_shared_orders.py runs two daemons with its files."""
+"""``lvskeeper pair``; tests/e2e/pair/test_shared_orders.py runs two daemons with its files."""
 
 import json
 import stat

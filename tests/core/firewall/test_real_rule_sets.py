@@ -1,6 +1,6 @@
 """Rule sets of real firewalls: the services that they stop are found, and no others.
 
-``tests/e2e/test_firewalls.py`` asks as a client beside the same rules.
+``tests/e2e/defence/test_firewalls.py`` asks as a client beside the same rules.
 """
 
 import asyncio

@@ -65,7 +65,7 @@ _DIFFERENCES: Final = (
 )  # fmt: skip
 
 _CASES: Final = """\
-# The cases of tests/e2e/test_quorum_cases.py
+# The cases of tests/e2e/keepalived/test_quorum_cases.py
 
 Each row is a step. It shows which real servers are up, then what each program does; `=` means the
 same as keepalived.

@@ -2,7 +2,7 @@
 
 If the conntrack or neighbour table is full, the kernel drops a probe's first packet, for TCP
 without an error, and a healthy server looks silent. A shortage excuses only the failures that it
-can cause. tests/e2e/test_shortages.py shows which errors each kind of check gets from a real
+can cause. tests/e2e/checks/test_shortages.py shows which errors each kind of check gets from a real
 kernel.
 """
 

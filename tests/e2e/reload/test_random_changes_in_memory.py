@@ -4,7 +4,7 @@ A whole daemon with all its processes; only the IPVS table is one in memory, in 
 so that it outlives them. At every single command it looks whether the virtual server that is asked
 goes on: it must be there at any time, and have a server that takes new connections. The seed is
 printed; ``LVSKEEPER_SEED``, ``_CHANGES``, ``_SHARE`` and ``_KILLS`` choose another run. The
-same under requests, on a real kernel, is tests/e2e/test_change.py.
+same under requests, on a real kernel, is tests/e2e/reload/test_random_changes_under_requests.py.
 """
 
 import os

@@ -16,6 +16,7 @@ from support.daemon.commands import output
 from support.harness.stories import Story, side_by_side
 from support.ipvs.fake_ipvs import FakeIpvs
 from support.ipvs.table_server import TableServer
+from support.paths import TESTS
 from support.vrrp.daemon_site import VIP, Site, instance, site
 from support.vrrp.lan import HAS_KEEPALIVED, OWN, THEIRS, Keepalived
 from support.waiting import wait_until
@@ -32,7 +33,6 @@ from lvskeeper.units import parse_address
 pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 
 INTERVAL: Final = 3.0
-TESTS: Final = Path(__file__).parents[1]
 
 
 def service(vip: str, server: str, more: str = "", loop: float = INTERVAL) -> str:
