@@ -54,7 +54,7 @@ services: ready-integration ## the checks of 500 random services, beside keepali
 	@PYTHONPATH=tests $(PYTHON) -m differential
 
 twins: ready-integration ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
-	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/core/vrrp/test_twins.py
+	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/twins/test_random_files.py
 
 commands: ready-integration ## 500 random commands of scripts in keepalived and in lvskeeper (3 minutes)
 	@$(AS_ROOT) $(COMMANDS) -m 'not ipvs'

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.paths import ROOT
+
 from twins.networks import Routers, compare
 from twins.public import public_case
 

@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+
 from twins.files import Case, make_case
 from twins.networks import Routers, compare
 
