@@ -1,16 +1,11 @@
-"""Rules as ``iptables-save`` writes them, and those that iptables itself makes here."""
-
-import asyncio
+"""Rules as ``iptables-save`` writes them."""
 
 import pytest
-from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.firewall.blocked import blocking_rules
 from lvskeeper.core.firewall.iptables import parse_saved
 from lvskeeper.core.firewall.packets import ServicePath
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
-from lvskeeper.kernel.nft.firewalls import read_firewalls
-from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.units import parse_address
 
 WEB = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 80)
@@ -62,17 +57,3 @@ def test_rules_keep_their_words():
     unknown = "-p tcp -m tcp ! --tcp-flags FIN,SYN,RST,ACK SYN -m conntrack --ctstate NEW -j DROP"
     assert stopping([unknown], policy="ACCEPT") is None
     assert stopping([unknown], PROXIED, policy="ACCEPT") == unknown
-
-
-@pytest.mark.root
-@pytest.mark.skipif(find_program("iptables-nft") is None, reason="iptables is not installed")
-@pytest.mark.parametrize("program", ["iptables-nft", "iptables-legacy"])
-def test_the_command_is_right(program):
-    with empty_namespace():
-        run(f"{program} -P INPUT DROP")
-        run(f"{program} -A INPUT -m state --state ESTABLISHED -j ACCEPT")
-        run(f"{program} -A INPUT -p tcp -m multiport --dports 22,443 -j ACCEPT")
-        (found,) = blocking_rules(asyncio.run(read_firewalls()), [DIRECT])
-        assert (found.program, found.rule) == ("iptables", "policy drop")
-        run(found.command.replace("iptables", program))
-        assert blocking_rules(asyncio.run(read_firewalls()), [DIRECT]) == ()

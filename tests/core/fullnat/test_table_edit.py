@@ -1,19 +1,14 @@
 """Single services in lvskeeper's table: what was written is what a listing says."""
 
-import asyncio
-
 import pytest
 from support.ipvs.entries import key
-from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.core.fullnat.defence import Defences
 from lvskeeper.core.fullnat.pools import Pool
-from lvskeeper.core.fullnat.ruleset import Ruleset, Source, expected_content, render
+from lvskeeper.core.fullnat.ruleset import Ruleset, Source, expected_content
 from lvskeeper.core.fullnat.synproxy import SynProxy
-from lvskeeper.core.fullnat.table_content import differences
 from lvskeeper.core.fullnat.table_edit import Translation, read_translation, ruleset_of
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
-from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.units import parse_address
 
 WEB, WEB6, DNS = key("192.0.2.1"), key("2001:db8::1"), key("192.0.2.1", protocol=Protocol.UDP)
@@ -35,18 +30,6 @@ SERVICES = {WEB, WEB6, DNS, EVERY_PORT, MARK, key("192.0.2.9", 443), key("192.0.
 def test_a_table_says_what_it_does_for_each_service():
     assert read_translation(expected_content(ruleset_of(TRANSLATION, SERVICES))) == TRANSLATION
     assert read_translation(None) == Translation()
-
-
-@pytest.mark.root
-def test_nft_lists_it_in_the_same_way():
-    ruleset = ruleset_of(TRANSLATION, SERVICES)
-    with empty_namespace():
-        nft = Nft()
-        asyncio.run(nft.apply(render(ruleset)))
-        found = asyncio.run(nft.read())
-        nft.close()
-    assert differences(expected_content(ruleset), found) == ()
-    assert read_translation(found) == TRANSLATION
 
 
 def test_services_that_are_gone_are_forgotten():

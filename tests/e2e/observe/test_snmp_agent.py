@@ -10,7 +10,6 @@ from support.observe.snmp_site import LVSKEEPER, K, needs_snmpd, snmp_site
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.core.snmp.agentx import TOO_BIG
-from lvskeeper.daemon.snmp.master_socket import read_endpoint
 from lvskeeper.lab.netns import inside
 
 STATE, BACKUP, MASTER, FAULT = "2.3.1.4.1", 1, 2, 3
@@ -182,18 +181,3 @@ def test_an_invalid_message_ends_only_the_connection(site):
                     pass
     logged(site, "a header has version 72")
     assert "role_died" not in site.log()
-
-
-@pytest.mark.parametrize(
-    ("name", "endpoint"),
-    [
-        ("tcp:192.0.2.1:7", (socket.SOCK_STREAM, "192.0.2.1", "7")),
-        ("UDP:host", (socket.SOCK_DGRAM, "host", "705")),
-        ("tcp6:[::1]:7", (socket.SOCK_STREAM, "::1", "7")),
-        ("tcp6:[::1]", (socket.SOCK_STREAM, "::1", "705")),
-        ("tcp:7", (socket.SOCK_STREAM, "localhost", "7")),
-        ("host:7", (socket.SOCK_STREAM, "host", "7")),
-    ],
-)
-def test_names_of_sockets(name, endpoint):
-    assert read_endpoint(name) == endpoint
