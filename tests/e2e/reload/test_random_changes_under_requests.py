@@ -1,4 +1,4 @@
-"""Changes at noon: random ones by reload, deaths by kill -9, drains and overrides, under requests.
+"""Random changes by reload, deaths by kill -9, drains and overrides, under requests.
 
 Nothing that the clients ask for may fail, and after every step the kernel's table matches a model
 in this file. The seed is printed; ``LVSKEEPER_SEED``, ``LVSKEEPER_CHANGES`` and ``LVSKEEPER_KILLS``
