@@ -3,9 +3,9 @@
 import re
 
 import pytest
-from support.daemon.every_component import EVERYTHING
+from support.daemon.every_component import EVERYTHING, every_service
 from support.kernel.toa import NEEDS_PROGRAMS
-from support.pair.joined_pair import TEXT, VIP, joined_pair
+from support.pair.joined_pair import TEXT, VIP, joined_pair, web_service
 from support.paths import ROOT, TESTS
 from support.waiting import wait_until
 
@@ -13,7 +13,10 @@ from lvskeeper.lab.daemon import Daemon
 
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 
-ALL = EVERYTHING + TEXT.replace("interface eth0", "interface eth0\nno_accept")
+ALL = EVERYTHING + web_service(in_instance="no_accept\n")
+SECOND = every_service(port=81, lip="10.9.0.2", announce=False) + web_service(
+    vip="192.0.2.11", port=81, router_id=52, in_instance="no_accept\n"
+)
 TABLES = {"", "_guard", "_access", "_handshakes", "_resets", "_vrrp", "_headers", "_toa"}
 FIREWALL = (
     "table inet filter { chain in { type filter hook input priority 0; tcp dport 23 drop; }; }"
@@ -94,11 +97,9 @@ def test_a_second_daemon_has_its_own_tables_and_programs_and_keeps_them(director
         listed = director.host.run(["tc", "filter", "show", "dev", "back0", "egress"]).stdout
         return set(re.findall(r"(lvskeeper\d*)_proxy", listed))
 
-    text = ALL[ALL.index("local_address_group") :].replace(" 80 {", " 81 {").replace("announce", "")
     with Daemon(director.host, tmp_path / "second.conf", tmp_path / "second") as second:
         second.wrapper += director.daemon.wrapper
-        text = text.replace("id 51", "id 52").replace(VIP, "192.0.2.11")
-        second.file.write_text(text.replace("10.9.0.1 ", "10.9.0.2 "))
+        second.file.write_text(SECOND)
         second.start()
         wait_for_tables(director, TABLES, "lvskeeper2")
         assert VIP in nft(director, "list table inet lvskeeper_vrrp")

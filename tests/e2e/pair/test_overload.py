@@ -11,7 +11,7 @@ import pytest
 from support.kernel.firewall_rule_sets import FIREWALLS
 from support.kernel.full_conntrack import full_table
 from support.kernel.limits import without_conntrack, without_neighbours, without_socket_memory
-from support.pair.joined_pair import SERVERS, STATE_SYNC, TEXT, VIP, joined_pair
+from support.pair.joined_pair import SERVERS, STATE_SYNC, VIP, joined_pair, web_service
 from support.paths import ROOT
 from support.waiting import wait_until
 
@@ -21,9 +21,9 @@ from lvskeeper.lab.vm.kernels import inside_vm
 pytestmark = pytest.mark.root
 
 FIRST = SERVERS["near1"]
-INSTANCES = TEXT.replace("lb_kind DR", "lb_kind NAT").replace(
-    "    interface eth0\n",
-    f"interface eth0\nversion 3\nadvert_int 0.3\nfast_failover 300\n"
+INSTANCES = web_service(
+    lb_kind="NAT",
+    in_instance="version 3\nadvert_int 0.3\nfast_failover 300\n"
     f"track_virtual_server {{\n{VIP} 80\n}}\n",
 ) + (
     "vrrp_instance six {\ninterface eth0\nvirtual_router_id 51\nversion 3\nadvert_int 0.3\n"

@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from support.pair.joined_pair import SERVERS, STATE_SYNC, TEXT, joined_pair
+from support.pair.joined_pair import SERVERS, STATE_SYNC, joined_pair, web_service
 from support.paths import ROOT
 from support.waiting import wait_until
 
@@ -12,16 +12,18 @@ from lvskeeper.lab.netns import set_sysctls
 pytestmark = pytest.mark.root
 
 FIRST = SERVERS["near1"]
-PREFERRED = STATE_SYNC + TEXT.replace("lb_kind DR", "lb_kind NAT").replace(
-    "    interface eth0\n", "interface eth0\nversion 3\nadvert_int 0.3\n@lb1 priority 150\n"
-)
+
+
+def service(priority="@lb1 priority 150", check=""):
+    lines = f"version 3\nadvert_int 0.3\n{priority}\n"
+    return web_service(lb_kind="NAT", in_instance=lines, in_first_server=check)
 
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
     """The switch does not forward at the port of lb1's sync link yet; lb2 is master."""
     monkeypatch.setenv("PYTHONPATH", f"{ROOT / 'tests'}:{ROOT}")
-    with joined_pair(tmp_path, PREFERRED, in_memory=True) as (hosts, one, two):
+    with joined_pair(tmp_path, STATE_SYNC + service(), in_memory=True) as (hosts, one, two):
         hosts["switch"].ip("link set one-eth1 nomaster")
         two.start(master=True)
         yield hosts["switch"], one, two
@@ -62,9 +64,7 @@ def test_it_waits_only_for_a_healthy_master(site, end):
     if end == "dies":
         two.host.ip("link set eth0 down")
     else:
-        two.daemon.file.write_text(
-            two.daemon.file.read_text().replace("@lb1 priority 150", "priority 50")
-        )
+        two.configure(STATE_SYNC + service("priority 50"))
         two.daemon.reload()
     one.daemon.wait_for("vrrp_state_changed", new="MASTER")
     assert not one.daemon.events("vrrp_wait_expired")
@@ -72,9 +72,8 @@ def test_it_waits_only_for_a_healthy_master(site, end):
 
 def test_a_director_without_ports_for_its_checks_does_not_preempt(site):
     _, one, _ = site
-    checked = f"real_server {FIRST} 80 {{\nTCP_CHECK {{\nwarmup 0\n}}\n"
-    text = one.daemon.file.read_text().replace(f"real_server {FIRST} 80 {{\n", checked)
-    alone = text.replace(STATE_SYNC, "").partition("\n")[2]  # it needs nothing of the master
+    # Without the block of the pair and state sync, it needs nothing of the master
+    alone = service(check="TCP_CHECK {\nwarmup 0\n}\n")
     one.daemon.file.write_text(f"global_defs {{\nvrrp_startup_delay 1\n}}\n{alone}")
     set_sysctls(one.host.name, {"ipv4/ip_local_reserved_ports": "1024-65535"})
     one.daemon.start()
@@ -86,7 +85,7 @@ def test_a_director_without_ports_for_its_checks_does_not_preempt(site):
 def test_a_master_whose_conntrackd_cannot_send_gets_another_one(site):
     switch, one, two = site
     switch.ip("link set one-eth1 master far")
-    one.daemon.file.write_text(one.daemon.file.read_text().replace("priority 150", "priority 100"))
+    one.configure(STATE_SYNC + service("@lb1 priority 100"))
     one.start(master=False)
     one.wait_for_outlook(keeps=True)
     # As if the folder had got another owner: conntrackd runs on, and cannot be restarted

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from support.networks.fullnat_net import empty_namespace, run
 
-EVERYTHING = """
+_GLOBAL = """
 global_defs {
   lvs_sync_daemon back0
   lvs_timeouts tcp 77
@@ -15,15 +15,20 @@ state_sync {
   address 10.9.0.254
   peer 10.9.0.253
 }
-local_address_group lips {
-  10.9.0.1 back0
-}
-virtual_server 198.51.100.1 80 {
+"""
+
+
+def every_service(*, port: int = 80, lip: str = "10.9.0.1", announce: bool = True) -> str:
+    return f"""\
+local_address_group lips {{
+  {lip} back0
+}}
+virtual_server 198.51.100.1 {port} {{
   protocol TCP
   lb_kind FNAT
   laddr_group_name lips
   deny 203.0.113.7
-  announce
+  {"announce" if announce else ""}
   syn_proxy
   toa
   fast_path
@@ -31,31 +36,34 @@ virtual_server 198.51.100.1 80 {
   on_server_down reset 0.1
   delay_loop 0.2
   connect_timeout 0.1
-  real_server 10.9.0.11 80 {
+  real_server 10.9.0.11 {port} {{
     alpha
-    TCP_CHECK {
-    }
-  }
-  real_server 10.9.0.12 80 {
-  }
-}
-virtual_server 198.51.100.2 80 {
+    TCP_CHECK {{
+    }}
+  }}
+  real_server 10.9.0.12 {port} {{
+  }}
+}}
+virtual_server 198.51.100.2 {port} {{
   protocol TCP
   lb_kind NAT
   proxy_protocol v2
-  real_server 10.9.0.13 80 {
-  }
-}
-virtual_server 198.51.100.3 80 {
+  real_server 10.9.0.13 {port} {{
+  }}
+}}
+virtual_server 198.51.100.3 {port} {{
   protocol TCP
   lb_kind DR
   check_vip
-  real_server 10.9.0.14 80 {
-    TCP_CHECK {
-    }
-  }
-}
+  real_server 10.9.0.14 {port} {{
+    TCP_CHECK {{
+    }}
+  }}
+}}
 """
+
+
+EVERYTHING = _GLOBAL + every_service()
 
 
 @contextlib.contextmanager

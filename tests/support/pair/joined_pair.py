@@ -27,24 +27,33 @@ FIRST_CONFIGURATION = re.search(r"(?ms)^```\n(vrrp_instance.*?)^```", README)[1]
 VIP = "192.0.2.10"
 SERVERS = {"near1": "192.0.2.21", "near2": "192.0.2.22"}
 HOSTS = {"lb1": "one", "lb2": "two"}
-TEXT = f"""
+
+
+def web_service(
+    *, vip=VIP, port=80, router_id=51, lb_kind="DR", in_instance="", in_first_server=""
+):
+    """Return an instance and its virtual server; the last two arguments are further whole lines."""
+    return f"""
 vrrp_instance web {{
     interface eth0
-    virtual_router_id 51
+{in_instance}    virtual_router_id {router_id}
     virtual_ipaddress {{
-        {VIP}
+        {vip}
     }}
 }}
-virtual_server {VIP} 80 {{
+virtual_server {vip} {port} {{
     protocol TCP
     lb_algo rr
-    lb_kind DR
-    real_server {SERVERS["near1"]} 80 {{
-    }}
-    real_server {SERVERS["near2"]} 80 {{
+    lb_kind {lb_kind}
+    real_server {SERVERS["near1"]} {port} {{
+{in_first_server}    }}
+    real_server {SERVERS["near2"]} {port} {{
     }}
 }}
 """
+
+
+TEXT = web_service()
 
 
 class JoinedDirector:
@@ -60,6 +69,10 @@ class JoinedDirector:
         self.daemon.options += ["-i", name, "--state-dir", str(self.state_dir)]
         if table is not None:
             self.daemon.wrapper += ["-m", "support.ipvs.on_table", str(table.path)]
+
+    def configure(self, text):
+        """Write the file: the block of the pair, and *text*."""
+        self.daemon.file.write_text(f"include {self.block}\n{text}")
 
     def command_line(self, *words):
         return [sys.executable, "-m", "lvskeeper", *words, "--run-dir", str(self.daemon.run_dir)]
@@ -113,7 +126,7 @@ def joined_pair(folder, text=TEXT, *, in_memory=False):
             if in_memory:
                 table = stack.enter_context(TableServer(FakeIpvs(MAINLINE), folder / name))
             director = JoinedDirector(name, hosts[host], folder, table)
-            director.daemon.file.write_text(f"include {director.block}\n{text}")
+            director.configure(text)
             stack.enter_context(director.daemon)
             directors.append(director)
         yield hosts, *directors
