@@ -54,7 +54,7 @@ services: ready-integration ## the checks of 500 random services, beside keepali
 	@PYTHONPATH=tests $(PYTHON) -m differential
 
 twins: ready-integration ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
-	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/core/vrrp/test_twins.py
+	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/twins/test_random_files.py
 
 commands: ready-integration ## 500 random commands of scripts in keepalived and in lvskeeper (3 minutes)
 	@$(AS_ROOT) $(COMMANDS) -m 'not ipvs'
@@ -65,7 +65,7 @@ chaos: ready-integration ## random faults, alone and in pairs, on two directors 
 
 soak: ready-integration ## random connections and changes through a pair, with and without fast_path (2 hours)
 	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
-		$(PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/test_fast_path_soak.py
+		$(PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/fullnat/test_fast_path_soak.py
 
 fuzz: ready-test ## a million inputs for the configuration language (half an hour)
 	@PYTHONPATH=tests $(PYTHON) -m fuzz

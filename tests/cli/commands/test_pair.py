@@ -1,10 +1,10 @@
-"""``lvskeeper pair``; tests/e2e/test_shared_orders.py runs two daemons with its files."""
+"""``lvskeeper pair``; tests/e2e/pair/test_shared_orders.py runs two daemons with its files."""
 
 import json
 import stat
 
 import pytest
-from support.joined_pair import FIRST_CONFIGURATION, PAIR_COMMAND, STATE_SYNC
+from support.pair.joined_pair import FIRST_CONFIGURATION, PAIR_COMMAND, STATE_SYNC
 
 from lvskeeper.cli.main import main
 
