@@ -91,4 +91,5 @@ def main() -> None:
     Server(("", PORT), Commands).serve_forever()
 
 
-main()
+if __name__ == "__main__":
+    main()
