@@ -199,7 +199,7 @@ class World:
         """Let BFD of *node* take its live master for dead, and report it *late* seconds later."""
         if node.bfd and node.awake:
             for instance in node.router.instances.values():
-                node.bfd.lost.append(ev.MasterLost(instance.watched, self.now - late))
+                node.bfd.lost.append(ev.MasterLost(instance.bfd_peer, self.now - late))
             self.report(node)
 
     def mute(self, node: Node, other: Node) -> None:
@@ -363,7 +363,7 @@ class World:
             self.disturb()
             lost = node.bfd.lost.popleft()
             for key, instance in node.router.instances.items():
-                if instance.watched == lost.address:
+                if instance.bfd_peer == lost.address:
                     self.apply(node, node.router.on(key, lost, self.now))
 
     def send_bfd(self, sender: Node, spec: SessionSpec, data: bytes) -> None:

@@ -39,7 +39,7 @@ from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
     from lvskeeper.core.vrrp.links import watch as links
-    from lvskeeper.core.vrrp.tracking.priority import Verdict
+    from lvskeeper.core.vrrp.tracking.priority import TrackingResult
 
 STRANGER_INTERVAL: Final = 10.0
 """Seconds between two questions to a master that has turned out to belong to another pair."""
@@ -62,7 +62,7 @@ class _Seat:
         self.is_answered = False
         """Whether a machine has answered the last :class:`~.effects.ProbeAddress`."""
         self.fall: Final = Fall()
-        self.basis: tuple[Verdict, Address] | None = None
+        self.basis: tuple[TrackingResult, Address] | None = None
         """The verdict and the source at its last review."""
 
     def take_answer(self) -> bool:
@@ -156,7 +156,7 @@ class Election:
     def on_tracking(self) -> None:
         """Note new results of tracking and new sources; the machines may report neither."""
         for key, instance in self._router.instances.items():
-            if (instance.verdict, instance.source) != self._seats[key].basis:
+            if (instance.tracking, instance.source) != self._seats[key].basis:
                 self._changed.add(key)
 
     def on_effect(self, effect: fx.Effect, now: float) -> None:
@@ -357,7 +357,7 @@ class Election:
         instance, seat = self._router.instances[key], self._seats[key]
         if instance.state is not State.BACKUP:
             return ""
-        if instance.overdue == inf:
+        if instance.plain_deadline == inf:
             return seat.waiting.delayed_for(now)
         criterion = Criterion.HANDED_OVER if seat.handover else Criterion.PROOF
         return seat.wait or f"it {criterion.value}"
@@ -425,11 +425,11 @@ class Election:
             shared = replace(shared, reach=reach, proof=proof)
         for member in members:
             key, seat = member.key, self._seats[member.key]
-            own = replace(shared, source=member.source, priority=member.verdict.priority.total)
+            own = replace(shared, source=member.source, priority=member.tracking.priority.total)
             yield from self._report_wait(member, wait, now)
             is_new = (own, health.failures) != (self._own.get(key), seat.failures)
             self._own[key], seat.failures = own, health.failures
-            seat.basis = member.verdict, member.source
+            seat.basis = member.tracking, member.source
             if is_new:
                 self._is_published = False
                 if self._inquiry.is_followed(key, now):
@@ -446,7 +446,7 @@ class Election:
 
     def _report_wait(self, instance: Instance, wait: str, now: float) -> Iterator[out.Effect]:
         key, seat = instance.key, self._seats[instance.key]
-        is_overdue = instance.overdue <= now
+        is_overdue = instance.plain_deadline <= now
         if is_overdue and seat.wait and not wait and seat.waiting.lacking and not seat.handover:
             yield out.WaitExpired(key, seat.waiting.lacking)
         seat.wait = wait if instance.state is not State.MASTER else ""

@@ -64,7 +64,7 @@ class Health(NamedTuple):
         for member in members:
             able = able and member.state is not State.INIT
             if member.state is State.FAULT:
-                able = able and not (_own(member.blocking) or member.verdict.pending)
+                able = able and not (_own(member.blocking) or member.tracking.pending)
             impaired = impaired or _own(member.impairments)
         # A group is also in FAULT if the kernel refuses the addresses of all members.
         stuck = all(
@@ -72,8 +72,8 @@ class Health(NamedTuple):
             and not any(fault.kind is FaultKind.UNUSABLE_LINK for fault in member.faults)
             for member in members
         )
-        losses = {term.id: term.value for member in members for term in member.verdict.losses}
-        starting = any(member.verdict.waiting for member in members)
+        losses = {term.id: term.value for member in members for term in member.tracking.losses}
+        starting = any(member.tracking.waiting for member in members)
         names = ", ".join(dict.fromkeys(map(str, losses)))
         return cls(able and not stuck, impaired, starting, sum(losses.values()), names)
 
@@ -90,7 +90,7 @@ class Fall:
 
     def of(self, instance: Instance, now: float) -> int:
         """Return the fall of *instance*; it counts for two master-down times."""
-        priority = instance.verdict.priority.total
+        priority = instance.tracking.priority.total
         is_over = instance.state is not State.MASTER or now - self._since > 2 * instance.master_down
         if is_over or priority >= self._highest:
             self._highest, self._since = priority, inf
@@ -101,7 +101,7 @@ class Fall:
 
 def problem_of(instance: Instance, wait: str, *, handed_over: bool) -> str:
     """Return why *instance* should not be master, as a clause without subject."""
-    if instance.state is State.INIT or instance.verdict.waiting:
+    if instance.state is State.INIT or instance.tracking.waiting:
         return STARTING
     if instance.blocking:
         return f"{IN_FAULT}: {_listed(instance.blocking)}"

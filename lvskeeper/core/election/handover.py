@@ -54,7 +54,7 @@ class Handover:
             self._returns = self._returns + 1 if is_back else 0
             replaced = instance.discarded if change.cause is Cause.SILENCE else None
             # A peer whose priority has fallen would take the role, and lose it again at once.
-            has_failed = replaced and not replaced.over(now) and replaced.priority > LOWEST
+            has_failed = replaced and not replaced.is_over(now) and replaced.priority > LOWEST
             is_worth = not has_failed and self._returns < MAX_RETURNS
             self._assumes_peer = self.terms.unchecked and is_worth
 

@@ -97,18 +97,15 @@ class ServiceReports:
 
     def on_states(self, states: Mapping[str, Evidence]) -> bool:
         """Note what the IPVS process can serve; return whether the peers need a report now."""
-        before = self._own
-        # Keep the old evidence while the new one agrees but has no check result, as after a restart
-        # of the IPVS process or a reload.
-        self._own = {
-            name: old
-            if new.checked is None and (old := before.get(name, new)).served is new.served
-            else new
-            for name, new in states.items()
-        }
+        before, self._own = self._own, dict(states)
+        for name, new in states.items():
+            # Keep the old evidence while the new one agrees but has no check result, as after a
+            # restart of the IPVS process or a reload.
+            if new.checked is None and name in before and before[name].served is new.served:
+                self._own[name] = before[name]
         return _outline(self._own) != _outline(before) or (self._awaited and self._own != before)
 
-    def on_report(self, key: InstanceKey, report: wire.Report, now: float) -> bool:
+    def on_report(self, key: InstanceKey, report: wire.ServiceReport, now: float) -> bool:
         """Note the *report* of a peer; return whether it concerns a tracked virtual server."""
         if (tracker := self._trackers.get(key)) is None or report.sender == self._sender:
             return False
@@ -146,7 +143,7 @@ class ServiceReports:
         return [self._report(key, ()) for key in trackers]
 
     def _report(self, key: InstanceKey, entries: Iterable[wire.Entry]) -> SendMessage:
-        return SendMessage(key, wire.message_of(wire.Report(self._sender, tuple(entries))))
+        return SendMessage(key, wire.message_of(wire.ServiceReport(self._sender, tuple(entries))))
 
     def _own_of(self, tracker: _Tracker) -> dict[str, Evidence]:
         return {
@@ -171,7 +168,7 @@ def _entry(name: str, evidence: Evidence, now: float) -> wire.Entry:
     return wire.Entry(wire.number_of(name), evidence.served, now - evidence.since, checked)
 
 
-def _evidence(report: wire.Report, tracker: _Tracker, now: float) -> dict[str, Evidence]:
+def _evidence(report: wire.ServiceReport, tracker: _Tracker, now: float) -> dict[str, Evidence]:
     names = {wire.number_of(track.name): track.name for track in tracker.tracks}
     return {
         names[entry.number]: Evidence(

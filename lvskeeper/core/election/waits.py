@@ -88,7 +88,7 @@ class Waiting:
         self, instance: Instance, facts: Facts, now: float, *, answered: bool
     ) -> Delay | None:
         weaker, standing = instance.discarded, instance.standing
-        is_known = weaker is not None and not weaker.over(now)
+        is_known = weaker is not None and not weaker.is_over(now)
         if is_known or instance.due_cause in {Cause.PRIORITY_ZERO, Cause.START}:
             return None
         listened = (self.up_since or 0.0) + FIRST_ADVERT * instance.spec.interval

@@ -145,9 +145,10 @@ class Planner:
 
     def deadline(self) -> float:
         """Return when ``on_timer`` has something to send; infinite for never."""
+        if self._ready:
+            return self._from
         first = self._deadlines.first()
-        due = -inf if self._ready else first[0] if first else inf
-        return max(due, self._from)
+        return max(first[0], self._from) if first else inf
 
     def on_timer(self, now: float) -> list[Announcement]:
         """Return the announcements to send now."""

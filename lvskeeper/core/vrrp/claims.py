@@ -42,7 +42,7 @@ MAX_CLAIMANTS: Final = 64
 
 
 @final
-class Verdict(NamedTuple):
+class Reaction(NamedTuple):
     """What to do about a claim."""
 
     announce: bool
@@ -118,7 +118,7 @@ class Claims:
 
     def on_claim(
         self, place: Place, mac: bytes, now: float, advert: LastAdvert | None = None
-    ) -> Verdict:
+    ) -> Reaction:
         """Record a claim of *place* by the machine with *mac*; return what to do about it.
 
         Pass this master's last *advert*, unless adverts from another master are arriving.
@@ -131,7 +131,7 @@ class Claims:
         self._claimants[place, mac] = now
         if len(self._claimants) > MAX_CLAIMANTS:
             del self._claimants[next(iter(self._claimants))]
-        return Verdict(_answers(defence, now), now - last_claim > CLAIM_TIMEOUT)
+        return Reaction(_answers(defence, now), now - last_claim > CLAIM_TIMEOUT)
 
     def rivals(self) -> dict[Place, Rival]:
         """Return the rivals that claim addresses; a rival drops out once its claim is answered."""

@@ -50,7 +50,7 @@ def _impaired(instance: Instance) -> str:
 
 
 def _waiting(instance: Instance) -> str:
-    pending = sorted(str(track) for track in instance.verdict.waiting)
+    pending = sorted(str(track) for track in instance.tracking.waiting)
     return f"waits for the first result of {', '.join(pending)}" if pending else ""
 
 
@@ -94,9 +94,9 @@ def _why_not(instance: Instance, now: float) -> str:
         return ""
     if not instance.spec.preempts:
         return ", higher, but nopreempt lets it be"
-    if instance.overdue != inf:
+    if instance.plain_deadline != inf:
         return ", higher, but the master outranks it"
-    if instance.verdict.waiting:
+    if instance.tracking.waiting:
         return f", higher, but it {_waiting(instance)}"
     if now < instance.preempt_at:
         left = format_duration(instance.preempt_at - now)

@@ -115,9 +115,13 @@ class Standing(Struct, frozen=True):
 def outranks(first: Condition, second: Condition) -> Criterion | None:
     """Return why *first* should be master rather than *second*, whatever their priorities are."""
     for criterion, own, other in zip(Criterion, first.rank, second.rank, strict=True):
-        if own != other:
+        if own < other:
+            return None
+        if own > other:
             has_failed = first.impaired or first.lowered > second.lowered
-            return None if own < other or (has_failed and criterion in PREFERENCES) else criterion
+            if has_failed and criterion in PREFERENCES:
+                return None  # a mere preference must not keep a failed director master
+            return criterion
     return None
 
 

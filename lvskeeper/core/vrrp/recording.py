@@ -14,7 +14,7 @@ from msgspec import Struct
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.effects import StateChanged
-from lvskeeper.core.vrrp.machine.fast_failover import Suspicion
+from lvskeeper.core.vrrp.machine.fast_failover import BfdSuspicion
 from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, Fault, Occasion, State
@@ -38,36 +38,36 @@ class Checkpoint(NamedTuple):
     source: Address
     state: State
     since: float | None
-    seen: float | None
+    last_event_at: float | None
     started: bool
     deadline: float | None
-    sent: float | None
-    known: float
+    last_sent_at: float | None
+    advert_interval: float
     faults: tuple[Fault, ...]
     master: Claim | None
     cause: Cause
     joining: bool
     waits_for_group: bool
-    reread_sockets: bool
-    extended: bool
+    sockets_reread: bool
+    wait_extended: bool
     preempt_at: float | None
-    demoted: bool
-    owner_since: tuple[float, int] | None
+    owner_demoted: bool
+    owner_conflict: tuple[float, int] | None
     installing: bool = False
     installed: bool = False
-    watched: Address = NO_ADDRESS
-    suspicion: Suspicion = Suspicion()
-    stalled: float = 0.0
+    bfd_peer: Address = NO_ADDRESS
+    bfd_suspicion: BfdSuspicion = BfdSuspicion()
+    stalled_at: float = 0.0
     offer_ends: float | None = None
     weaker_advert_at: float | None = None
-    former: Address = NO_ADDRESS
-    former_until: float | None = None
+    previous_master: Address = NO_ADDRESS
+    last_advert_until: float | None = None
     standing: Standing | None = None
-    steps_back: Fault | None = None
+    step_back_fault: Fault | None = None
     outranked_since: float | None = None
-    overdue: float | None = None
+    plain_deadline: float | None = None
     discarded: Claim | None = None
-    usual: tuple[Address, int] = (NO_ADDRESS, 0)
+    highest_priority: tuple[Address, int] = (NO_ADDRESS, 0)
 
 
 @final

@@ -114,7 +114,9 @@ def weight(track: Track, value: int, *, impairs: bool = False) -> Edit:
         )
         return replace(vrrp, instances=tuple(instances), groups=tuple(groups))
 
-    words = f"weight {IMPAIRED if impairs else value}{' reverse' * track.reverse}"
+    words = f"weight {IMPAIRED if impairs else value}"
+    if track.reverse:
+        words += " reverse"
     return Edit(f"Write `{words}` for all nodes", change)
 
 

@@ -40,7 +40,8 @@ class Failure(NamedTuple):
     track: TrackKind | None = None
 
     def __str__(self) -> str:
-        node = self.nodes[0].name if self.single else "both" if len(self.nodes) == 2 else "all"
+        several = "both" if len(self.nodes) == 2 else "all"
+        node = self.nodes[0].name if self.single else several
         track = self.track.value if self.track else ""
         return self.kind.value.format(node=node, name=self.name, track=track)
 

@@ -48,8 +48,11 @@ def load_nodes(
 
 def _named_in(loaded: Loaded) -> tuple[str, ...]:
     """Return the nodes that a file names; none if it is for a single node, or the same for all."""
-    ids = loaded.ids
-    return loaded.nodes or ((*ids, OTHER) if len(ids) == 1 and ids != (OTHER,) else ids)
+    if loaded.nodes:
+        return loaded.nodes
+    if len(loaded.ids) == 1 and loaded.ids != (OTHER,):
+        return (*loaded.ids, OTHER)
+    return loaded.ids
 
 
 def nodes_of(files: Sequence[NodeFile]) -> list[Node]:

@@ -265,7 +265,9 @@ def _stays(played: SimulationResult, outcome: Outcome, track: Track, able: list[
     if track.id.kind is not TrackKind.SERVICE:
         without = without._replace(drawback="keepalived does not know this value.")
     gap = min(_without(holder, track) - _without(other, track) + 1, MAX_TERM)
-    possible = [edits.weight(track, gap if track.reverse else -gap)] * (gap > 0) + [without]
+    possible = [without]
+    if gap > 0:
+        possible.insert(0, edits.weight(track, gap if track.reverse else -gap))
     advice = "Let the same failure lower the priority below that of the other node."
     if outcome.failure.kind is Kind.SERVICE and not has_reporting_peer(
         outcome.failure, played.part

@@ -89,15 +89,14 @@ class SimulationResult:
             able = [member for member in members if not failure.disables(member)]
             missing = _missing_services(addresses, before, holders[addresses])
             stranded = self._stranded_gateway(addresses, state.holds, holders)
+            has_no_end = missing or stranded or disturbed & {*members}
             yield Outcome(
                 failure=failure,
                 addresses=addresses,
                 before=before,
                 holders=holders[addresses],
                 after=self._reachable(addresses),
-                outage=inf
-                if missing or stranded or disturbed & {*members}
-                else _outage(story, able, state.holds, 0.0),
+                outage=inf if has_no_end else _outage(story, able, state.holds, 0.0),
                 outage_after=_outage(_story(addresses, simulation.log), members, held, middle),
                 priorities={
                     member: priorities[member] for member in members if member in priorities

@@ -131,12 +131,20 @@ class Simulation:
         effects: list[fx.Effect] = []
         for key, member in self._members[node].items():
             if member in self.holds:
-                effects += [fx.SendAdvert(key, 0)] * resign + [fx.ReleaseAddresses(key)]
+                if resign:
+                    effects.append(fx.SendAdvert(key, 0))
+                effects.append(fx.ReleaseAddresses(key))
         self._input(node, effects)
+
+    def _set_down(self, node: Node, name: str, *, is_down: bool) -> None:
+        if is_down:
+            self.down.add((node, name))
+        else:
+            self.down.discard((node, name))
 
     def set_link(self, node: Node, name: str, *, up: bool) -> None:
         """Let the interface *name* lose its link, or get it back."""
-        (self.down.discard if up else self.down.add)((node, name))
+        self._set_down(node, name, is_down=not up)
         router, fault = self.routers[node], Fault(FaultKind.INTERFACE_DOWN, name)
         for key, member in self._members[node].items():
             own = name == key.interface and member.config.track_primary
@@ -150,7 +158,7 @@ class Simulation:
 
         The end includes the wait of ``watch_links`` after a repair.
         """
-        (self.down.add if silent else self.down.discard)((node, name))
+        self._set_down(node, name, is_down=silent)
         watching, self._watching, self._changed = self._watching, None, self._now
         for other, router in self.routers.items() if watching else ():
             self._input(other, router.on_all(ev.Compared(None), self._now))

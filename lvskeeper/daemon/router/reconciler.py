@@ -18,7 +18,7 @@ from lvskeeper.daemon.router.addresses.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.router.base.component import BeforeReload, Component, DirectorMessage, Shared
 from lvskeeper.daemon.router.fitness.conntrack import FullConntrackTable
 from lvskeeper.daemon.router.fitness.ipvs_process import IpvsProcessWatch
-from lvskeeper.daemon.router.handover.inquiry import Inquiry
+from lvskeeper.daemon.router.handover.inquiry import PeerQuestions
 from lvskeeper.daemon.router.handover.orders import HandoverOrders
 from lvskeeper.daemon.router.links.silent_links import SilentLinks
 from lvskeeper.daemon.router.reports.effect_log import EffectLog
@@ -34,7 +34,11 @@ from lvskeeper.kernel.system.older_kernels import time_since_boot
 
 def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Component, ...]:
     """Return all features. Each step runs in this order, and ``close`` in the reverse one."""
-    interfaces, claims, inquiry = InterfaceMonitor(shared), ClaimListener(shared), Inquiry(shared)
+    interfaces, claims, inquiry = (
+        InterfaceMonitor(shared),
+        ClaimListener(shared),
+        PeerQuestions(shared),
+    )
     return (
         Scheduling(shared),
         EffectLog(shared),  # an effect is logged before its consequences

@@ -135,7 +135,7 @@ class RouterSnapshots:
             preempt_left=machine.preempt_at - now if machine.preempt_at > now else None,
             due=max(0.0, deadline - now) if isfinite(deadline) else None,
             faults=tuple(sorted(map(str, machine.blocking))),
-            pending=tuple(sorted(map(str, machine.verdict.waiting))),
+            pending=tuple(sorted(map(str, machine.tracking.waiting))),
             master=address_text(master.address if master else NO_ADDRESS),
             master_priority=master.priority if master else 0,
             master_age=_age(master.received, now) if master else None,
@@ -163,7 +163,7 @@ class RouterSnapshots:
             impairments=fault_names(machine.impairments),
             restrained=self._election.wait_of(key, now),
             up_seconds=_age(self._election.up_since(key), now),
-            lowered_by=tuple(str(term.id) for term in machine.verdict.losses),
+            lowered_by=tuple(str(term.id) for term in machine.tracking.losses),
             order_notes=tuple(order_notes(machine)),
         )
 

@@ -14,8 +14,8 @@ from lvskeeper.core.vrrp.claims import (
     MIN_ANSWER_INTERVAL,
     Claims,
     LastAdvert,
+    Reaction,
     Rival,
-    Verdict,
 )
 from lvskeeper.units import parse_address
 
@@ -26,14 +26,14 @@ MAC, SECOND = b"\x02\0\0\0\0\x01", b"\x02\0\0\0\0\x02"
 
 def test_a_claim_is_answered_soon_and_reported_once() -> None:
     claims = Claims()
-    assert claims.on_claim(PLACE, MAC, 100.0) == Verdict(announce=False, report=True)
+    assert claims.on_claim(PLACE, MAC, 100.0) == Reaction(announce=False, report=True)
     assert claims.deadline() == 100.0 + FIRST_ANSWER_DELAY
-    assert claims.on_claim(OTHER, MAC, 100.1) == Verdict(announce=False, report=True)
+    assert claims.on_claim(OTHER, MAC, 100.1) == Reaction(announce=False, report=True)
     assert claims.on_timer(100.0 + FIRST_ANSWER_DELAY) == [PLACE]
     assert claims.on_timer(100.1 + FIRST_ANSWER_DELAY) == [OTHER]
     assert claims.deadline() == inf
-    assert claims.on_claim(PLACE, MAC, 110.0) == Verdict(announce=False, report=False)
-    assert claims.on_claim(PLACE, SECOND, 120.0) == Verdict(announce=True, report=True)
+    assert claims.on_claim(PLACE, MAC, 110.0) == Reaction(announce=False, report=False)
+    assert claims.on_claim(PLACE, SECOND, 120.0) == Reaction(announce=True, report=True)
 
 
 def test_a_new_master_that_announces_before_its_advert_is_not_answered() -> None:
@@ -67,7 +67,7 @@ def test_a_machine_that_replies_to_each_answer_has_the_last_word() -> None:
     pauses = [after - before for before, after in pairwise(answers)]
     assert pauses == [MIN_ANSWER_INTERVAL] * (ANSWERS - 1) + [MAX_ANSWER_INTERVAL]
     again = answers[-1] + CLAIM_TIMEOUT + 1
-    assert claims.on_claim(PLACE, MAC, again) == Verdict(announce=False, report=True)
+    assert claims.on_claim(PLACE, MAC, again) == Reaction(announce=False, report=True)
     assert claims.deadline() == again + FIRST_ANSWER_DELAY
 
 

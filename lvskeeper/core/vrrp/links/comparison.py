@@ -125,6 +125,8 @@ def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, 
     direction = (other < own) - (other > own)
     if direction != found.direction:
         found.direction, found.since, found.confirmations = direction, now, 0
+    # The better side must have passed its test after the failure began: it may only be slower to
+    # notice a failure that both have.
     if direction > 0:
         began = max((link.lost_since for link in lost if link.up), default=inf)
         is_proven = theirs.passed_at > began

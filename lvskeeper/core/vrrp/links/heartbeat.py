@@ -23,7 +23,7 @@ MAX_ADVERTS: Final = 16
 
 
 @final
-class Report(NamedTuple):
+class UnitReport(NamedTuple):
     """The state of instances that need the same links, and are in the same condition.
 
     Versions without :class:`Detail` read only this, so it cannot get more fields.
@@ -44,7 +44,7 @@ class Report(NamedTuple):
 
 @final
 class Detail(Struct, frozen=True, array_like=True):
-    """The rest of a :class:`Report`."""
+    """The rest of a :class:`UnitReport`."""
 
     places: tuple[int, ...]
     """The :attr:`~.InstanceSpec.place` of each instance."""
@@ -92,7 +92,7 @@ class Heartbeat(Struct, frozen=True, array_like=True):
     """By session, the *sent* of the last heartbeat that the sender has received on this link."""
     neighbours: tuple[bytes, ...] = ()
     """Addresses on this link. A backup sees no traffic, so it knows few itself."""
-    reports: tuple[Report, ...] = ()
+    reports: tuple[UnitReport, ...] = ()
     adverts: tuple[CopiedAdvert, ...] = ()
     details: tuple[Detail, ...] = ()
     """One for each of the *reports*."""

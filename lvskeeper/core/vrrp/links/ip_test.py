@@ -98,8 +98,10 @@ class IpTest:
             self.proof = Proof.ANSWER
         elif self._is_refuted:
             self.proof = Proof.REFUTED
+        elif has_served or not is_suspect:
+            self.proof = Proof.TRAFFIC
         else:
-            self.proof = Proof.TRAFFIC if has_served or not is_suspect else Proof.NONE
+            self.proof = Proof.NONE
         self.has_result = reaches_peer or self.proof < Proof.ANSWER or now - answered <= LATE_ANSWER
         self.is_new = self.is_new and not self.has_result
         self.failed_at = min(self.failed_at, now) if self.proof < Proof.ANSWER else inf

@@ -113,7 +113,9 @@ class Link:
     @property
     def passed_at(self) -> float:
         """When all was last known to work that it has not lost."""
-        return (self.gateway if self.gateways and not self.gateway.failed else self.any).answered
+        if self.gateways and not self.gateway.failed:
+            return self.gateway.answered
+        return self.any.answered
 
     def inherit(self, before: "Link") -> None:
         """Keep what is known of the neighbours from the link *before* its carrier changed."""
@@ -185,7 +187,8 @@ class Link:
             test.failed = test.unanswered >= probes and now - self.since > timeout
         if self.gateway.failed and now - self.since > YOUNG_TIMEOUT:
             self.gateway_answers = bool(self.gateway_answers)
-        pause = LONE_PROBE_INTERVAL if echoed is None and not self.is_young(now) else MAX_INTERVAL
+        is_alone = echoed is None and not self.is_young(now)
+        pause = LONE_PROBE_INTERVAL if is_alone else MAX_INTERVAL
         quick = self._probes < QUICK_PROBES or any(
             0 < test.unanswered < QUICK_PROBES for test in tests
         )

@@ -5,7 +5,7 @@ from itertools import zip_longest
 from math import inf
 from typing import Final, NamedTuple, final
 
-from lvskeeper.core.vrrp.links.heartbeat import Detail, Heartbeat, Report
+from lvskeeper.core.vrrp.links.heartbeat import Detail, Heartbeat, UnitReport
 from lvskeeper.core.vrrp.links.spec import MIN_INTERVAL, MISSED
 from lvskeeper.units import Address
 
@@ -30,7 +30,7 @@ class Arrival(NamedTuple):
 class Reported(NamedTuple):
     """What a peer has said of an instance, and when that arrived."""
 
-    report: Report
+    report: UnitReport
     detail: Detail | None
     """``None`` from a version that publishes no condition."""
     received: float

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from lvskeeper.core.vrrp.links import heartbeat as wire
 from lvskeeper.core.vrrp.links.comparison import passed_at
 from lvskeeper.core.vrrp.links.evidence import Evidence
-from lvskeeper.core.vrrp.links.heartbeat import CopiedAdvert, Detail, Heartbeat, Report
+from lvskeeper.core.vrrp.links.heartbeat import CopiedAdvert, Detail, Heartbeat, UnitReport
 from lvskeeper.core.vrrp.links.ip_test import LATE_ANSWER
 from lvskeeper.core.vrrp.links.link import Link
 from lvskeeper.core.vrrp.links.peers import Peers
@@ -152,8 +152,8 @@ class Sender:
         return [*links[start:], *links[:start]][:limit]
 
 
-def _report(alike: _Alike, links: Mapping[str, Link], now: float) -> Report:
+def _report(alike: _Alike, links: Mapping[str, Link], now: float) -> UnitReport:
     own, condition = [links[name] for name in alike.links if name in links], alike.detail.condition
     silent = sum(link.any.failed for link in own)
     state = condition.master, condition.able, condition.impaired
-    return Report(alike.numbers, *state, silent, now - passed_at(own, now))
+    return UnitReport(alike.numbers, *state, silent, now - passed_at(own, now))

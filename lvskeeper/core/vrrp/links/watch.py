@@ -349,6 +349,8 @@ class LinkWatch:
         if own.is_young(now) and any(
             link.gateways and link.gateway_answers is not False for link in young
         ):
-            return now + self.spec.timing.interval, unanswered(own) * own.any.failed
+            return now + self.spec.timing.interval, unanswered(own) if own.any.failed else ""
         until = own.opened + FIRST_ADVERT * instance.spec.interval
-        return (until, "") if now < until and not own.has_adverts else None
+        if now < until and not own.has_adverts:
+            return until, ""  # the link has only begun to pass frames, so an advert may still come
+        return None

@@ -1,7 +1,6 @@
-"""Handle the events of a backup: it follows a master, and takes over when the adverts stop.
+"""Handle the events of a backup (RFC 5798 6.4.2): it follows a master, and replaces a silent one.
 
-The table in ``instance.py`` refers to these handlers; each takes the record, its event and the
-time.
+The table in ``instance.py`` refers to these handlers, and explains the marks in the comments.
 """
 
 from math import inf
@@ -15,222 +14,245 @@ from lvskeeper.core.vrrp.states import Cause, Occasion, State
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.units import NO_ADDRESS, Address
 
+# -- an advert is received
 
-def on_advert(r: InstanceState, event: ev.AdvertHeard, now: float) -> None:
+
+def on_advert(state: InstanceState, event: ev.AdvertHeard, now: float) -> None:
     """Follow a master; ignore a master of lower priority if this router preempts."""
-    advert, source, master = event.advert, event.source, r.master
-    if advert.priority == 0:
-        _on_resignation(r, advert, source, now)
+    advert, source = event.advert, event.source
+    if advert.priority == 0:  # RFC (425)
+        _on_resignation(state, advert, source, now)
         return
-    r.acquit(source, now)
+    state.check_bfd_false_alarm(source, now)
     claim = Claim(source, advert.priority, advert.interval, now)
-    if not _accepts(r, advert, claim, now):
-        r.former, r.weaker_advert_at, r.discarded = source, now, claim
-        if r.complains(source):
-            r.out.append(fx.LowerDiscarded(r.key, source, advert.priority))
-        r.note_claim(advert, source, master, now)
+    if _accepts(state, claim, now):  # RFC (445)
+        _follow(state, advert, claim, now)
+    else:  # RFC (470)
+        _discard(state, claim, now)
+
+
+def _on_resignation(state: InstanceState, advert: Advert, source: Address, now: float) -> None:
+    """Take over after the skew time."""
+    if state.standing is not None and source == state.bfd_suspicion.address:
+        # lvskeeper: a copy shows that it leaves because its link has failed, so BFD was right.
+        state.bfd_suspicion = state.bfd_suspicion._replace(address=NO_ADDRESS)
+    # lvskeeper: if the loser of two masters resigns, the winner is still there.
+    master = state.master
+    obeyed = master is None or master.address == source or master.is_over(now)
+    if not state.impaired or state.should_report(source):
+        state.effects.append(fx.PeerResigned(state.key, source, obeyed))
+    state.end_contention(now, gone=source)
+    if not obeyed or state.waits_for_group:
         return
-    r.discarded = None
-    if (
-        master is not None
-        and source != master.address
-        and claim.strength < master.strength
-        and r.is_last_advert(source, now)
-    ):
-        r.deadline = now + r.master_down
+    state.deadline = now + precedence.resignation_delay(state, source)  # RFC (430)
+    if state.impaired:
+        # lvskeeper: a healthy router goes first. If the master is impaired too, and only offers its
+        # role, it sends an advert meanwhile.
+        interval = max(state.advert_interval, advert.interval)
+        state.deadline += offer_time(state.spec.version, interval)
+    state.cause = Cause.PRIORITY_ZERO
+    state.previous_master = source  # if it only offers its role, it yields with one more advert
+
+
+def _accepts(state: InstanceState, claim: Claim, now: float) -> bool:
+    """Return whether this backup accepts the master of *claim*."""
+    precedence.note_advert(state, claim)
+    # lvskeeper: a master whose links have failed serves no one, whatever its priority is.
+    if not precedence.ignores(state, claim) and _accepts_by_vrrp(state, claim, now):
+        state.plain_deadline = inf
+        return True
+    # lvskeeper: a director that is not ready, or is handed over, does not preempt.
+    if precedence.defers_to(state, claim):
+        precedence.defer(state, now)
+        state.should_report(claim.address)  # the end of a preempt delay is reported only once
+        return True
+    return False
+
+
+def _accepts_by_vrrp(state: InstanceState, claim: Claim, now: float) -> bool:
+    is_strong_enough = claim.priority >= state.priority or not state.spec.preempts  # RFC (445)
+    # lvskeeper: while results of tracking are missing, this router's priority is not final.
+    if is_strong_enough or state.tracking.waiting:
+        if state.preempt_at > now:
+            state.effects.append(fx.PreemptDelayEnded(state.key))
+        state.preempt_at = -inf
+        return True
+    # keepalived: `preempt_delay` accepts a lower priority for a while.
+    if state.spec.effective_preempt_delay == 0:
+        return False
+    if state.preempt_at == -inf:
+        state.preempt_at = now + state.spec.effective_preempt_delay
+        state.effects.append(fx.PreemptDelayStarted(state.key, state.preempt_at))
+    elif now >= state.preempt_at and state.is_unreported(claim.address):
+        state.effects.append(fx.PreemptDelayEnded(state.key))
+    return now < state.preempt_at
+
+
+def _follow(state: InstanceState, advert: Advert, claim: Claim, now: float) -> None:
+    """Restart the master-down timer, and remember the master."""
+    before, source = state.master, claim.address
+    state.discarded = None
+    is_weaker = before is not None and source != before.address and claim.strength < before.strength
+    if is_weaker and state.is_last_advert(source, now):
+        # lvskeeper: its sender has yielded already, so it is neither the master nor a second one.
+        state.deadline = now + state.master_down
         return
-    r.deadline = now + r.learn(advert.interval)
-    r.cause = Cause.SILENCE
-    r.waits_for_group = r.reread_sockets = r.extended = r.joining = False
-    r.stop_taking()
-    r.master = claim
-    if master is None or source != master.address:
-        if master is not None:
-            r.expect_last_advert(master.address, now)
-        r.note_claim(advert, source, master, now)
-        if r.watch.current is None:
-            before = master.address if master else NO_ADDRESS
-            r.out.append(fx.MasterLearned(r.key, source, advert.priority, before))
-    elif r.watch.current:
-        r.watch.on_claim(claim, None)
-        r.report_end(r.watch.end(now), now)
-    elif r.preempt_at == -inf:
-        r.renewal = Renewal(advert, source, r.deadline - now)
+    state.learn_interval(advert.interval)  # RFC (450)
+    state.deadline = now + state.master_down  # RFC (455), (460)
+    state.cause = Cause.SILENCE
+    state.waits_for_group = state.sockets_reread = state.wait_extended = state.joining = False
+    state.cancel_takeover()
+    state.master = claim
+    if before is None or source != before.address:
+        _report_new_master(state, claim, before, now)
+    elif state.contention_watch.current:
+        state.contention_watch.on_claim(claim, None)
+        state.end_contention(now)
+    elif state.preempt_at == -inf:
+        # A repetition of this advert would only move the timer, so it may take the fast path.
+        state.renewal = Renewal(advert, source, state.deadline - now)
 
 
-def _on_resignation(r: InstanceState, advert: Advert, source: Address, now: float) -> None:
-    """Take over soon. An impaired router waits longer, so that a healthy one is faster.
-
-    If the master only offers its role because it is impaired too, it sends an advert meanwhile.
-    """
-    master = r.master
-    if r.standing is not None and source == r.suspicion.address:
-        # A copy shows that it leaves because its link has failed, so BFD was right.
-        r.suspicion = r.suspicion._replace(address=NO_ADDRESS)
-    obeyed = master is None or master.address == source or master.over(now)
-    if not r.impaired or r.complains(source):
-        r.out.append(fx.PeerResigned(r.key, source, obeyed))
-    r.report_end(r.watch.end(now, gone=source), now)
-    if obeyed and not r.waits_for_group:
-        r.deadline = now + precedence.resignation_delay(r, source)
-        if r.impaired:
-            r.deadline += offer_time(r.spec.version, max(r.known, advert.interval))
-        r.cause = Cause.PRIORITY_ZERO
-        r.former = source  # if it only offers its role, it yields with one more advert
+def _report_new_master(state: InstanceState, new: Claim, old: Claim | None, now: float) -> None:
+    if old is not None:
+        state.expect_last_advert(old.address, now)
+    state.note_claim(new, old)
+    if state.contention_watch.current is None:
+        before = old.address if old else NO_ADDRESS
+        state.effects.append(fx.MasterLearned(state.key, new.address, new.priority, before))
 
 
-def on_master_lost(r: InstanceState, event: ev.MasterLost, now: float) -> None:
-    """Wait for a short skew only, unless the master proved to be alive or BFD is not trusted."""
-    master, suspicion = r.master, r.suspicion
-    if r.spec.fast_failover is None or master is None or master.address != event.address:
+def _discard(state: InstanceState, claim: Claim, now: float) -> None:
+    """Let the timer run on; remember the master that this backup will replace."""
+    state.previous_master, state.weaker_advert_at, state.discarded = claim.address, now, claim
+    if state.should_report(claim.address):
+        state.effects.append(fx.LowerDiscarded(state.key, claim.address, claim.priority))
+    state.note_claim(claim, state.master)
+
+
+# -- the master-down timer fires
+
+
+def on_timer(state: InstanceState, _event: ev.TimerFired, now: float) -> None:
+    """Take over, because no advert came in time."""
+    if now < state.deadline:
         return
-    if (
-        r.installing
-        or r.waits_for_group
-        or master.received > event.at
-        or now < suspicion.paused_until
-    ):
+    if state.installing:
+        _on_addresses_installed(state, now)
         return
-    # After a stall, BFD may have missed packets like VRRP: the master gets time for one advert
-    deadline = max(now, r.stalled + r.known) + r.resignation_skew
-    if deadline < r.deadline:
-        r.deadline, r.cause = deadline, Cause.NO_BFD
-        r.suspicion = suspicion.of(master, deadline, r.known)
+    # lvskeeper: a busy or stalled machine must not mistake its own delay for a dead master.
+    if state.needs_recheck(now) or _extend_after_stall(state, now - state.deadline, now):
+        return
+    state.advert_interval = state.spec.interval
+    state.owner_demoted = False
+    if state.grouped:  # keepalived: a sync group takes over only as a whole
+        state.waits_for_group = True
+        state.deadline = inf
+    else:
+        # lvskeeper: the addresses come before the first advert, because the kernel may refuse them.
+        state.begin_takeover(now)
 
 
-def on_addresses_elsewhere(r: InstanceState, event: ev.AddressesElsewhere, now: float) -> None:
+def _on_addresses_installed(state: InstanceState, now: float) -> None:
+    if state.impaired and now - state.weaker_advert_at <= state.master_down:
+        # lvskeeper: the kernel has refused some, so the master of lower priority serves better.
+        state.cancel_takeover()
+        state.waits_for_group, state.weaker_advert_at = False, -inf
+        state.deadline = now + state.master_down
+    elif state.grouped:
+        state.installed = True
+        state.deadline = inf
+    else:
+        _become_master(state, now)
+
+
+def _become_master(state: InstanceState, now: float) -> None:
+    # RFC: send an advert, announce the addresses, set the advert timer, and enter MASTER.
+    # lvskeeper: an impaired router begins with an offer, so that a healthy one can still take over.
+    priority = 0 if state.impaired else state.advertised
+    state.effects += (fx.SendAdvert(state.key, priority), fx.Announce(state.key, Occasion.MASTER))
+    previous_master = state.previous_master
+    state.enter(State.MASTER, state.cause, now)
+    state.expect_last_advert(previous_master, now)
+    state.last_sent_at = now
+    state.deadline = now + state.spec.interval
+    if state.impaired:
+        state.begin_offer(now)
+
+
+# -- keepalived: events from the sync group
+
+
+def on_take_over(state: InstanceState, _event: ev.TakeOver, now: float) -> None:
+    """Take over with the rest of the sync group: all members install their addresses first."""
+    if state.installed:
+        _become_master(state, now)
+    else:
+        state.begin_takeover(now)
+
+
+def on_stand_back(state: InstanceState, _event: ev.StandBack, _now: float) -> None:
+    """Stop a take-over because another member of the sync group does not take part."""
+    state.cancel_takeover()
+    state.deadline = inf
+
+
+# -- lvskeeper: events that move the master-down timer
+
+
+def on_master_lost(state: InstanceState, event: ev.MasterLost, now: float) -> None:
+    """Wait for a short skew only, because BFD has found the master dead."""
+    master, suspicion = state.master, state.bfd_suspicion
+    if state.spec.fast_failover is None or master is None or master.address != event.address:
+        return
+    is_alive, is_distrusted = master.received > event.at, now < suspicion.paused_until
+    if state.is_taking_over or is_alive or is_distrusted:
+        return
+    # After a stall, BFD may have missed packets like VRRP: the master gets time for one advert.
+    deadline = max(now, state.stalled_at + state.advert_interval) + state.resignation_skew
+    if deadline < state.deadline:
+        state.deadline, state.cause = deadline, Cause.NO_BFD
+        state.bfd_suspicion = suspicion.suspect(master, deadline, state.advert_interval)
+
+
+def on_addresses_elsewhere(state: InstanceState, event: ev.AddressesElsewhere, now: float) -> None:
     """If it knows no master, wait for the other virtual router that holds its addresses."""
-    if r.master is None and not (r.installing or r.waits_for_group):
-        r.deadline = max(now, event.until) + r.skew
+    if state.master is None and not state.is_taking_over:
+        state.deadline = max(now, event.until) + state.skew
 
 
-def on_postponed(r: InstanceState, event: ev.Postponed, _now: float) -> None:
+def on_postponed(state: InstanceState, event: ev.Postponed, _now: float) -> None:
     """Wait longer, and read the sockets again after that."""
-    if not (r.installing or r.waits_for_group):
-        r.deadline, r.reread_sockets = max(r.deadline, event.until), False
+    if not state.is_taking_over:
+        state.deadline, state.sockets_reread = max(state.deadline, event.until), False
 
 
-def on_advanced(r: InstanceState, event: ev.Advanced, now: float) -> None:
+def on_advanced(state: InstanceState, event: ev.Advanced, now: float) -> None:
     """Take over when the original adverts have been missing for the master-down time."""
-    if not (r.installing or r.waits_for_group):
-        r.deadline, r.overdue, r.discarded = min(r.deadline, max(now, event.at)), inf, None
+    if not state.is_taking_over:
+        state.deadline = min(state.deadline, max(now, event.at))
+        state.plain_deadline, state.discarded = inf, None
 
 
-def _accepts(r: InstanceState, advert: Advert, claim: Claim, now: float) -> bool:
-    """Return whether this backup accepts the master of *claim*, by the order or else by VRRP."""
-    precedence.note_advert(r, claim.address, claim.priority)
-    if not precedence.ignores(r, claim) and _is_held_by(r, advert, claim.address, now):
-        r.overdue = inf
-        return True
-    if not precedence.defers_to(r, claim):
-        return False
-    precedence.defer(r, now)
-    r.complains(claim.address)  # the end of a preempt delay is reported only once
-    return True
-
-
-def _is_held_by(r: InstanceState, advert: Advert, source: Address, now: float) -> bool:
-    """Return whether *advert* comes from a master that this backup accepts.
-
-    While tracking results are missing, the backup accepts any master, because its own priority is
-    not final.
-    """
-    if advert.priority >= r.priority or not r.spec.preempts or r.verdict.waiting:
-        if r.preempt_at > now:
-            r.out.append(fx.PreemptDelayEnded(r.key))
-        r.preempt_at = -inf
-        return True
-    if r.spec.effective_preempt_delay == 0:
-        return False
-    if r.preempt_at == -inf:
-        r.preempt_at = now + r.spec.effective_preempt_delay
-        r.out.append(fx.PreemptDelayStarted(r.key, r.preempt_at))
-    elif now >= r.preempt_at and r.is_new(source):
-        r.out.append(fx.PreemptDelayEnded(r.key))
-    return now < r.preempt_at
-
-
-def on_timer(r: InstanceState, _event: ev.TimerFired, now: float) -> None:
-    """Take over if no advert came in time, but read the sockets once more before that."""
-    if now < r.deadline:
-        return
-    if r.installing:
-        _on_addresses_placed(r, now)
-        return
-    if r.needs_recheck(now):
-        return
-    if _extends(r, now - r.deadline, now):
-        return
-    r.known = r.spec.interval
-    r.demoted = False
-    if r.grouped:
-        r.waits_for_group = True
-        r.deadline = inf
-    else:
-        r.take(now)
-
-
-def _on_addresses_placed(r: InstanceState, now: float) -> None:
-    """Become master, or wait for the rest of the sync group: the addresses are installed.
-
-    If the kernel refused some of them, the backup yields to an active master of lower priority.
-    """
-    if r.impaired and now - r.weaker_advert_at <= r.master_down:
-        r.stop_taking()
-        r.waits_for_group, r.weaker_advert_at = False, -inf
-        r.deadline = now + r.master_down
-    elif r.grouped:
-        r.installed = True
-        r.deadline = inf
-    else:
-        _become_master(r, now)
-
-
-def on_stalled(r: InstanceState, event: ev.LoopStalled, now: float) -> None:
+def on_stalled(state: InstanceState, event: ev.LoopStalled, now: float) -> None:
     """Wait once more if adverts may have been lost while the event loop was blocked."""
-    r.stalled = now
-    if r.deadline != inf and _extends(r, event.by, now):
-        r.out.append(fx.Late(r.key, r.state, event.by))
+    state.stalled_at = now
+    if state.deadline != inf and _extend_after_stall(state, event.by, now):
+        state.effects.append(fx.Late(state.key, state.current, event.by))
 
 
-def _extends(r: InstanceState, late: float, now: float) -> bool:
+def _extend_after_stall(state: InstanceState, late: float, now: float) -> bool:
     """Extend the wait for the master once if the timer was *late*; return whether it was extended.
 
     If the whole machine was suspended, its sockets received nothing, so an empty socket proves
     nothing.
     """
-    until = now + r.known + r.skew
-    if late <= r.known / 2 or until <= r.deadline:
+    until = now + state.advert_interval + state.skew
+    if late <= state.advert_interval / 2 or until <= state.deadline:
         return False
-    if r.extended or r.cause is not Cause.SILENCE:
+    if state.wait_extended or state.cause is not Cause.SILENCE:
         return False
-    r.extended = True
-    r.deadline = until
-    r.out.append(fx.Extended(r.key, r.deadline))
+    state.wait_extended = True
+    state.deadline = until
+    state.effects.append(fx.Extended(state.key, state.deadline))
     return True
-
-
-def on_take_over(r: InstanceState, _event: ev.TakeOver, now: float) -> None:
-    """Take over with the rest of the sync group: all members install their addresses first."""
-    if r.installed:
-        _become_master(r, now)
-    else:
-        r.take(now)
-
-
-def on_stand_back(r: InstanceState, _event: ev.StandBack, _now: float) -> None:
-    """Stop a take-over because another member of the sync group does not take part."""
-    r.stop_taking()
-    r.deadline = inf
-
-
-def _become_master(r: InstanceState, now: float) -> None:
-    first = 0 if r.impaired else r.advertised
-    r.out += (fx.SendAdvert(r.key, first), fx.Announce(r.key, Occasion.MASTER))
-    former = r.former
-    r.change(State.MASTER, r.cause, now)
-    r.expect_last_advert(former, now)
-    r.sent = now
-    r.deadline = now + r.spec.interval
-    if r.impaired:
-        r.wait_for_healthy(now)

@@ -38,7 +38,7 @@ class Claim(NamedTuple):
         """The order of two masters (RFC 5798 6.4.3): by priority, then by address."""
         return self.priority, self.address
 
-    def over(self, now: float) -> bool:
+    def is_over(self, now: float) -> bool:
         """Return whether the claim ended because too many adverts are missing."""
         return now - self.received > SILENT_AFTER * self.interval
 
@@ -87,12 +87,12 @@ class ContentionWatch:
         self._claims[claim.address] = claim
         if len(self._claims) > MAX_CLAIMS:
             del self._claims[next(iter(self._claims))]
-        if holder is None or holder.address == claim.address or holder.over(claim.received):
+        if holder is None or holder.address == claim.address or holder.is_over(claim.received):
             return None
         if holder.received != inf:
             self._claims[holder.address] = holder
             # The first advert of a second router may simply be a change of master
-            if known is None or known.over(claim.received):
+            if known is None or known.is_over(claim.received):
                 return None
         weaker, stronger = sorted((claim, holder), key=lambda c: c.strength)
         before = self.current
@@ -119,4 +119,4 @@ class ContentionWatch:
         return ended
 
     def _silent(self, side: Claim, now: float) -> bool:
-        return side.received != inf and self._claims.get(side.address, side).over(now)
+        return side.received != inf and self._claims.get(side.address, side).is_over(now)

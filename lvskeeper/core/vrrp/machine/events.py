@@ -7,7 +7,7 @@ from msgspec import Struct
 from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Fault, Occasion
-from lvskeeper.core.vrrp.tracking.priority import Verdict
+from lvskeeper.core.vrrp.tracking.priority import TrackingResult
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.units import Address
 
@@ -67,7 +67,7 @@ class Healed(Struct, frozen=True):
 class Judged(Struct, frozen=True):
     """Tracking has a new result for the instance."""
 
-    verdict: Verdict
+    tracking: TrackingResult
 
 
 @final
@@ -151,7 +151,7 @@ class Reconfigured(Struct, frozen=True):
     """A reload gave the instance another *spec* with the same key and version."""
 
     spec: InstanceSpec
-    verdict: Verdict
+    tracking: TrackingResult
     """The result of tracking with the new *spec*."""
     grouped: bool = False
     """Whether it is a member of a sync group now."""

@@ -23,7 +23,7 @@ MIN_ADVERT_TIMEOUT: Final = 1.0
 
 
 @final
-class Suspicion(NamedTuple):
+class BfdSuspicion(NamedTuple):
     """Which router BFD found dead, and until when BFD is not trusted. Times of 0 mean never."""
 
     address: Address = NO_ADDRESS
@@ -35,7 +35,7 @@ class Suspicion(NamedTuple):
     priority: int = 0
     """The priority of the suspected router."""
 
-    def of(self, master: Claim, taken: float, interval: float) -> "Suspicion":
+    def suspect(self, master: Claim, taken: float, interval: float) -> "BfdSuspicion":
         """Suspect *master*, which sends an advert each *interval* if it is alive.
 
         At the time *taken*, the backup takes over.
@@ -45,13 +45,14 @@ class Suspicion(NamedTuple):
 
     def limit(self, priority: int, now: float) -> int:
         """Return what a router with *priority* advertises at the time *now*."""
-        waits = self.address != NO_ADDRESS and self.priority and now <= self.until
-        return max(LOWEST, min(priority, self.priority - 1)) if waits else priority
+        if self.address == NO_ADDRESS or not self.priority or now > self.until:
+            return priority
+        return max(LOWEST, min(priority, self.priority - 1))
 
-    def after_advert(self, now: float) -> "Suspicion":
+    def after_advert(self, now: float) -> "BfdSuspicion":
         """End the suspicion; if the router proved to be alive in time, begin a pause."""
         if now > self.until:
             return self._replace(address=NO_ADDRESS)
         again = now < self.paused_until + self.pause
         pause = min(2 * self.pause, MAX_DISTRUST_TIMEOUT) if again else DISTRUST_TIMEOUT
-        return Suspicion(paused_until=now + pause, pause=pause)
+        return BfdSuspicion(paused_until=now + pause, pause=pause)

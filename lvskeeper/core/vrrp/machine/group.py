@@ -24,7 +24,7 @@ from lvskeeper.core.vrrp.types import InstanceKey
 
 
 @final
-class Condition(NamedTuple):
+class MemberCondition(NamedTuple):
     """All that the rules know about a member; see :class:`Instance`."""
 
     state: State
@@ -43,9 +43,9 @@ class Condition(NamedTuple):
     """The faults that it has because of other members."""
 
 
-Moves: TypeAlias = list[tuple[Condition, ev.Event]]
+MemberEvents: TypeAlias = list[tuple[MemberCondition, ev.Event]]
 """Events for all members in a condition."""
-Rule: TypeAlias = Callable[["SyncGroup"], Moves]
+Rule: TypeAlias = Callable[["SyncGroup"], MemberEvents]
 
 
 @final
@@ -53,8 +53,8 @@ class SyncGroup:
     """State of one sync group. Its members are instances made with ``grouped=True``."""
 
     __slots__ = (
-        "_condition_of", "_conditions", "_echoed", "_fault", "_impairment", "_members", "_settled",
-        "_spec", "_state", "_touched",
+        "_announced_at", "_condition_of", "_conditions", "_fault", "_impairment", "_members",
+        "_settled", "_spec", "_state", "_touched",
     )  # fmt: skip
 
     def __init__(
@@ -73,7 +73,7 @@ class SyncGroup:
         self._settled = False
         """Whether the rules have seen the present conditions."""
         self._touched: dict[InstanceKey, Instance] = {}
-        self._echoed = -inf
+        self._announced_at = -inf
 
     @property
     def spec(self) -> GroupSpec:
@@ -86,7 +86,7 @@ class SyncGroup:
         return tuple(self._members.values())
 
     @property
-    def conditions(self) -> Counter[Condition]:
+    def conditions(self) -> Counter[MemberCondition]:
         """The number of members in each condition, to read only."""
         return self._conditions
 
@@ -115,7 +115,7 @@ class SyncGroup:
     def on(self, key: InstanceKey, event: ev.Event, now: float) -> list[fx.Effect]:
         """Apply *event* to member *key*, then update the other members."""
         effects = self._apply(key, event, now)
-        return effects + self._echo(key, effects, now) + self.apply_rules(now)
+        return effects + self._announce_others(key, effects, now) + self.apply_rules(now)
 
     def on_all(self, event: ev.Event, now: float) -> list[fx.Effect]:
         """Apply *event* to all members before the rules compare them: start, stop, ..."""
@@ -132,10 +132,10 @@ class SyncGroup:
         effects: list[fx.Effect] = []
         if self._settled:
             return effects
-        while moves := next(filter(None, (rule(self) for rule in RULES)), None):
+        while events := next(filter(None, (rule(self) for rule in RULES)), None):
             for key, condition in [*self._condition_of.items()]:
-                for meant, event in moves:
-                    if meant == condition:
+                for target, event in events:
+                    if target == condition:
                         effects += self._apply(key, event, now)
         self._settled = True
         old, self._state = self._state, self._common_state()
@@ -156,8 +156,8 @@ class SyncGroup:
                 del self._conditions[old]
         return effects
 
-    def _condition(self, instance: Instance) -> Condition:
-        plain = Condition(
+    def _condition(self, instance: Instance) -> MemberCondition:
+        plain = MemberCondition(
             instance.state,
             instance.joining,
             instance.waits_for_group,
@@ -175,13 +175,15 @@ class SyncGroup:
             shared=faults & {self._fault, self._impairment},
         )
 
-    def _echo(self, key: InstanceKey, effects: list[fx.Effect], now: float) -> list[fx.Effect]:
+    def _announce_others(
+        self, key: InstanceKey, effects: list[fx.Effect], now: float
+    ) -> list[fx.Effect]:
         """Announce the other members' addresses too if one member had to defend its own."""
-        if now == self._echoed or not any(
+        if now == self._announced_at or not any(
             isinstance(effect, fx.LowerReceived) for effect in effects
         ):
             return []
-        self._echoed = now  # the adverts of a whole group arrive together
+        self._announced_at = now  # the adverts of a whole group arrive together
         due = ev.AnnouncementDue(Occasion.LOWER_PRIORITY)
         others = (other for other in self._members if other != key)
         return [effect for other in others for effect in self._apply(other, due, now)]
@@ -193,7 +195,7 @@ class SyncGroup:
         return next(state for state in order if state in states)
 
 
-def _shared_faults(group: SyncGroup) -> Iterator[tuple[Condition, Fault, bool]]:
+def _shared_faults(group: SyncGroup) -> Iterator[tuple[MemberCondition, Fault, bool]]:
     """Yield each condition and group fault, and whether other members impose that fault on it.
 
     A member whose addresses the kernel refused still serves, unless the kernel refused every
@@ -208,7 +210,7 @@ def _shared_faults(group: SyncGroup) -> Iterator[tuple[Condition, Fault, bool]]:
         yield condition, group.impairment, impaired > condition.impaired
 
 
-def _faults_spread(group: SyncGroup) -> Moves:
+def _faults_spread(group: SyncGroup) -> MemberEvents:
     return [
         (condition, ev.Faulted(fault))
         for condition, fault, due in _shared_faults(group)
@@ -216,7 +218,7 @@ def _faults_spread(group: SyncGroup) -> Moves:
     ]
 
 
-def _faults_heal(group: SyncGroup) -> Moves:
+def _faults_heal(group: SyncGroup) -> MemberEvents:
     return [
         (condition, ev.Healed(fault))
         for condition, fault, due in _shared_faults(group)
@@ -224,14 +226,14 @@ def _faults_heal(group: SyncGroup) -> Moves:
     ]
 
 
-def _masters_offer_together(group: SyncGroup) -> Moves:
+def _masters_offer_together(group: SyncGroup) -> MemberEvents:
     """Let all members offer their role at once, because other groups take over as a whole."""
     masters = [condition for condition in group.conditions if condition.state is State.MASTER]
     until = max((condition.offer_ends for condition in masters), default=-inf)
     return [(condition, ev.Offered(until)) for condition in masters if condition.offer_ends < until]
 
 
-def _masters_stand_back_together(group: SyncGroup) -> Moves:
+def _masters_stand_back_together(group: SyncGroup) -> MemberEvents:
     if all(condition.state is State.MASTER or condition.joining for condition in group.conditions):
         return []
     return [
@@ -241,13 +243,13 @@ def _masters_stand_back_together(group: SyncGroup) -> Moves:
     ]
 
 
-def _take_overs_end_together(group: SyncGroup) -> Moves:
+def _take_overs_end_together(group: SyncGroup) -> MemberEvents:
     if all(condition.waits_for_group for condition in group.conditions):
         return []
     return [(condition, ev.StandBack()) for condition in group.conditions if condition.installing]
 
 
-def _masters_take_over_together(group: SyncGroup) -> Moves:
+def _masters_take_over_together(group: SyncGroup) -> MemberEvents:
     """Let backups take over: members that join masters do so alone, else all must be backups.
 
     The first round installs their addresses, the second makes them masters.

@@ -5,7 +5,9 @@ the handler and the states that may follow. An event that the table does not all
 :class:`IllegalTransitionError` and changes nothing. Results are returned as effects. ``now`` is the
 caller's monotonic clock and never goes back.
 
-Differences from keepalived:
+Comments in the handlers say where a branch comes from. ``RFC (445)`` is that step of RFC 5798 6.4.
+``keepalived:`` marks what keepalived adds to the RFC, and ``lvskeeper:`` what lvskeeper adds, each
+with its reason. The additions of lvskeeper are:
 
 - a backup installs its addresses before its first advert: if the kernel refuses all of them, the
   backup goes to FAULT;
@@ -38,7 +40,7 @@ from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.recording import Checkpoint
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind, IllegalTransitionError, State
-from lvskeeper.core.vrrp.tracking.priority import PrioritySum, Verdict, evaluate
+from lvskeeper.core.vrrp.tracking.priority import PrioritySum, TrackingResult, evaluate
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address
 
@@ -137,174 +139,170 @@ class Instance:
     A grouped instance never becomes master by itself: it waits for its group, which decides.
     """
 
-    __slots__ = ("_record",)
+    __slots__ = ("_state",)
 
     def __init__(
         self,
         spec: InstanceSpec,
         *,
         grouped: bool = False,
-        verdict: Verdict | None = None,
+        tracking: TrackingResult | None = None,
         faults: Iterable[Fault] = (),
         joining: bool = False,
     ) -> None:
         """Create the instance in INIT, with the *faults* that are already known.
 
-        *verdict* is the result of tracking, if there is one. A *joining* member of a sync group
+        *tracking* is the result of tracking, if there is one. A *joining* member of a sync group
         waits for its first master-down time while the other members are masters.
         """
-        verdict = verdict or evaluate(spec.priority, spec.tracks, {})
-        self._record = InstanceState(spec, grouped, verdict, spec.source, spec.interval)
-        self._record.faults.update(faults)
-        self._record.joining = joining
+        tracking = tracking or evaluate(spec.priority, spec.tracks, {})
+        self._state = InstanceState(spec, grouped, tracking, spec.source, spec.interval)
+        self._state.faults.update(faults)
+        self._state.joining = joining
         if spec.source == NO_ADDRESS:
-            self._record.faults.add(Fault(FaultKind.NO_SOURCE))
+            self._state.faults.add(Fault(FaultKind.NO_SOURCE))
 
     def checkpoint(self) -> Checkpoint:
         """Return the state between two inputs, without contention and reported peers."""
-        record = self._record
+        state = self._state
         return Checkpoint(
-            spec=record.spec,
-            grouped=record.grouped,
-            source=record.source,
-            state=record.state,
-            since=_some(record.since),
-            seen=_some(record.seen),
-            started=record.started,
-            deadline=_some(record.deadline),
-            sent=_some(record.sent),
-            known=record.known,
-            faults=tuple(record.faults),
-            master=record.current_master(),
-            cause=record.cause,
-            joining=record.joining,
-            waits_for_group=record.waits_for_group,
-            reread_sockets=record.reread_sockets,
-            extended=record.extended,
-            preempt_at=_some(record.preempt_at),
-            demoted=record.demoted,
-            owner_since=record.owner_since,
-            installing=record.installing,
-            installed=record.installed,
-            watched=record.watched,
-            suspicion=record.suspicion,
-            stalled=record.stalled,
-            offer_ends=_some(record.offer_ends),
-            weaker_advert_at=_some(record.weaker_advert_at),
-            former=record.former,
-            former_until=_some(record.former_until),
-            standing=record.standing,
-            steps_back=record.steps_back,
-            outranked_since=_some(record.outranked_since),
-            overdue=_some(record.overdue),
-            discarded=record.discarded,
-            usual=record.usual,
+            spec=state.spec,
+            grouped=state.grouped,
+            source=state.source,
+            state=state.current,
+            since=_some(state.since),
+            last_event_at=_some(state.last_event_at),
+            started=state.started,
+            deadline=_some(state.deadline),
+            last_sent_at=_some(state.last_sent_at),
+            advert_interval=state.advert_interval,
+            faults=tuple(state.faults),
+            master=state.current_master(),
+            cause=state.cause,
+            joining=state.joining,
+            waits_for_group=state.waits_for_group,
+            sockets_reread=state.sockets_reread,
+            wait_extended=state.wait_extended,
+            preempt_at=_some(state.preempt_at),
+            owner_demoted=state.owner_demoted,
+            owner_conflict=state.owner_conflict,
+            installing=state.installing,
+            installed=state.installed,
+            bfd_peer=state.bfd_peer,
+            bfd_suspicion=state.bfd_suspicion,
+            stalled_at=state.stalled_at,
+            offer_ends=_some(state.offer_ends),
+            weaker_advert_at=_some(state.weaker_advert_at),
+            previous_master=state.previous_master,
+            last_advert_until=_some(state.last_advert_until),
+            standing=state.standing,
+            step_back_fault=state.step_back_fault,
+            outranked_since=_some(state.outranked_since),
+            plain_deadline=_some(state.plain_deadline),
+            discarded=state.discarded,
+            highest_priority=state.highest_priority,
         )
 
     @classmethod
-    def resume(cls, saved: Checkpoint, verdict: Verdict) -> "Instance":
+    def resume(cls, saved: Checkpoint, tracking: TrackingResult) -> "Instance":
         """Return an instance restored from a checkpoint."""
-        made = cls(saved.spec, grouped=saved.grouped, verdict=verdict, joining=saved.joining)
-        r = made._record
-        r.source, r.state, r.started, r.known = (
-            saved.source,
-            saved.state,
-            saved.started,
-            saved.known,
-        )
-        r.since, r.seen, r.sent = _past(saved.since), _past(saved.seen), _past(saved.sent)
-        r.deadline = _future(saved.deadline)
-        r.faults, r.master, r.cause = set(saved.faults), saved.master, saved.cause
-        r.waits_for_group, r.reread_sockets, r.extended, r.demoted = (
-            saved.waits_for_group,
-            saved.reread_sockets,
-            saved.extended,
-            saved.demoted,
-        )
-        r.preempt_at, r.owner_since = _past(saved.preempt_at), saved.owner_since
-        r.installing, r.installed = saved.installing, saved.installed
-        r.watched, r.suspicion, r.stalled = saved.watched, saved.suspicion, saved.stalled
-        r.offer_ends, r.weaker_advert_at = _past(saved.offer_ends), _past(saved.weaker_advert_at)
-        r.former, r.former_until = saved.former, _past(saved.former_until)
-        r.standing, r.steps_back = saved.standing, saved.steps_back
-        r.outranked_since, r.overdue = _future(saved.outranked_since), _future(saved.overdue)
-        r.discarded, r.usual = saved.discarded, saved.usual
+        made = cls(saved.spec, grouped=saved.grouped, tracking=tracking, joining=saved.joining)
+        state = made._state
+        state.source, state.current, state.started = saved.source, saved.state, saved.started
+        state.advert_interval, state.since = saved.advert_interval, _past(saved.since)
+        state.last_event_at = _past(saved.last_event_at)
+        state.last_sent_at = _past(saved.last_sent_at)
+        state.deadline, state.preempt_at = _future(saved.deadline), _past(saved.preempt_at)
+        state.faults, state.master, state.cause = set(saved.faults), saved.master, saved.cause
+        state.waits_for_group, state.sockets_reread = saved.waits_for_group, saved.sockets_reread
+        state.wait_extended, state.stalled_at = saved.wait_extended, saved.stalled_at
+        state.owner_demoted, state.owner_conflict = saved.owner_demoted, saved.owner_conflict
+        state.installing, state.installed = saved.installing, saved.installed
+        state.bfd_peer, state.bfd_suspicion = saved.bfd_peer, saved.bfd_suspicion
+        state.offer_ends = _past(saved.offer_ends)
+        state.weaker_advert_at = _past(saved.weaker_advert_at)
+        state.previous_master = saved.previous_master
+        state.last_advert_until = _past(saved.last_advert_until)
+        state.standing, state.step_back_fault = saved.standing, saved.step_back_fault
+        state.outranked_since = _future(saved.outranked_since)
+        state.plain_deadline = _future(saved.plain_deadline)
+        state.discarded, state.highest_priority = saved.discarded, saved.highest_priority
         return made
 
     @property
     def spec(self) -> InstanceSpec:
         """The configuration."""
-        return self._record.spec
+        return self._state.spec
 
     @property
     def key(self) -> InstanceKey:
         """Interface, family and VRID."""
-        return self._record.spec.key
+        return self._state.spec.key
 
     @property
     def state(self) -> State:
         """INIT, BACKUP, MASTER or FAULT."""
-        return self._record.state
+        return self._state.current
 
     @property
     def since(self) -> float:
         """When the instance entered its state; minus infinity before the start."""
-        return self._record.since
+        return self._state.since
 
     @property
     def faults(self) -> frozenset[Fault]:
         """All current faults, including impairments."""
-        return self._record.all_faults
+        return self._state.all_faults
 
     @property
     def blocking(self) -> frozenset[Fault]:
         """All current reasons for FAULT."""
-        return self._record.blocking
+        return self._state.blocking
 
     @property
     def impairments(self) -> frozenset[Fault]:
         """The faults with which the instance serves only while no healthy router does."""
-        return self._record.impairments
+        return self._state.impairments
 
     @property
     def offer_ends(self) -> float:
         """Until when an impaired master waits for a healthy router; in the past if it does not."""
-        return self._record.offer_ends
+        return self._state.offer_ends
 
     @property
-    def verdict(self) -> Verdict:
+    def tracking(self) -> TrackingResult:
         """The result of tracking."""
-        return self._record.verdict
+        return self._state.tracking
 
     @property
     def priority_sum(self) -> PrioritySum:
         """The effective priority with its terms."""
-        return self._record.priority_sum
+        return self._state.priority_sum
 
     @property
     def priority(self) -> int:
         """The effective priority."""
-        return self._record.priority
+        return self._state.priority
 
     @property
     def source(self) -> Address:
         """The source address of sent adverts."""
-        return self._record.source
+        return self._state.source
 
     @property
     def waits_for_group(self) -> bool:
         """Whether a member of a sync group would be master if it were alone."""
-        return self._record.waits_for_group or self._record.state is State.MASTER
+        return self._state.waits_for_group or self._state.current is State.MASTER
 
     @property
     def installing(self) -> bool:
         """Whether a backup is installing its addresses, to become master next."""
-        return self._record.installing
+        return self._state.installing
 
     @property
     def installed(self) -> bool:
         """Whether the kernel accepted the addresses of a member that waits for the others."""
-        return self._record.installed
+        return self._state.installed
 
     @property
     def joining(self) -> bool:
@@ -312,71 +310,71 @@ class Instance:
 
         It may still wait for the first result of what it tracks.
         """
-        return self._record.joining and self._record.state in {State.INIT, State.BACKUP}
+        return self._state.joining and self._state.current in {State.INIT, State.BACKUP}
 
     @property
     def master(self) -> Claim | None:
         """The current master, as a backup knows it."""
-        return self._record.current_master()
+        return self._state.current_master()
 
     @property
-    def watched(self) -> Address:
+    def bfd_peer(self) -> Address:
         """The router that BFD must watch; ``NO_ADDRESS`` for none."""
-        return self._record.watched
+        return self._state.bfd_peer
 
     @property
     def distrusts_bfd_until(self) -> float:
         """When BFD counts again after a false alarm; in the past if there is no pause."""
-        return self._record.suspicion.paused_until
+        return self._state.bfd_suspicion.paused_until
 
     @property
     def contention(self) -> Contention | None:
         """The contention between two masters, if there is one now."""
-        return self._record.watch.current
+        return self._state.contention_watch.current
 
     @property
     def preempt_at(self) -> float:
         """When the preempt delay ends; minus infinity if none is running."""
-        return self._record.preempt_at
+        return self._state.preempt_at
 
     @property
     def standing(self) -> Standing | None:
         """The conditions of the directors that it compares."""
-        return self._record.standing
+        return self._state.standing
 
     @property
-    def overdue(self) -> float:
+    def plain_deadline(self) -> float:
         """When plain VRRP would take over from the master that a backup defers to; or infinite."""
-        return self._record.overdue
+        return self._state.plain_deadline
 
     @property
     def discarded(self) -> Claim | None:
         """The last advert of the master that a backup will replace, or a master has replaced."""
-        return self._record.discarded
+        return self._state.discarded
 
     @property
     def due_cause(self) -> Cause:
         """Why a backup takes over when its timer expires."""
-        return self._record.cause
+        return self._state.cause
 
     @property
     def master_interval(self) -> float:
         """The advert interval in force (seconds): as configured, or the master's in version 3."""
-        return self._record.known
+        return self._state.advert_interval
 
     @property
     def skew(self) -> float:
         """The skew time in force (seconds)."""
-        return self._record.skew
+        return self._state.skew
 
     @property
     def master_down(self) -> float:
         """The master-down time in force (seconds)."""
-        return self._record.master_down
+        return self._state.master_down
 
     def deadline(self) -> float:
         """Return when ``on_timer`` is due; infinite for never."""
-        return self._record.deadline
+        return self._state.deadline
 
     def on_advert(self, advert: Advert, source: Address, now: float) -> list[fx.Effect]:
         """Handle an advert that passed validation."""
@@ -387,12 +385,17 @@ class Instance:
 
         This is the fast path for nearly all adverts: it only moves the deadline.
         """
-        record = self._record
-        last = record.renewal
-        if last is None or advert is not last.advert or source != last.source or now < record.seen:
+        state = self._state
+        last = state.renewal
+        if (
+            last is None
+            or advert is not last.advert
+            or source != last.source
+            or now < state.last_event_at
+        ):
             return False
-        record.seen = now
-        record.deadline = now + last.wait
+        state.last_event_at = now
+        state.deadline = now + last.wait
         return True
 
     def repeats(self, now: float) -> fx.SendAdvert | None:
@@ -400,15 +403,15 @@ class Instance:
 
         This is the fast path for nearly all timers: it only moves the deadline.
         """
-        record = self._record
-        if record.repetition is None:
+        state = self._state
+        if state.repetition is None:
             return None
-        interval, late = record.spec.interval, now - record.deadline
+        interval, late = state.spec.interval, now - state.deadline
         if not 0 <= late < TOLERATED_LOOP_DELAY or late >= interval / 2:
             return None
-        record.seen = record.sent = now
-        record.deadline += interval
-        return record.repetition
+        state.last_event_at = state.last_sent_at = now
+        state.deadline += interval
+        return state.repetition
 
     def on_timer(self, now: float) -> list[fx.Effect]:
         """Act if the deadline is reached; otherwise do nothing."""
@@ -416,30 +419,32 @@ class Instance:
 
     def on(self, event: ev.Event, now: float) -> list[fx.Effect]:
         """Handle *event* and return its effects in the order in which to apply them."""
-        record = self._record
-        transition = TRANSITIONS.get((record.state, type(event)))
+        state = self._state
+        transition = TRANSITIONS.get((state.current, type(event)))
         if transition is None:
             kind = type(event).__name__
             raise IllegalTransitionError(f"{self.key}: {kind} in state {self.state.value}")
-        if now < record.seen:
-            raise IllegalTransitionError(f"{self.key}: time went back by {record.seen - now:g} s")
+        if now < state.last_event_at:
+            raise IllegalTransitionError(
+                f"{self.key}: time went back by {state.last_event_at - now:g} s"
+            )
         if type(event) in _REFUSABLE:
             self._refuse(event)
-        record.end_repetitions()
-        record.seen = now
-        transition.handler(record, event, now)
-        if record.standing is not None or type(event) is ev.Compared:
-            precedence.follow(record, now)
-        record.follow_master()
-        out, record.out = record.out, []
-        usual = type(event) is ev.TimerFired and out == [record.own_advert]
-        record.repetition = master.repetition(record) if usual else None
+        state.end_repetitions()
+        state.last_event_at = now
+        transition.handler(state, event, now)
+        if state.standing is not None or type(event) is ev.Compared:
+            precedence.follow(state, now)
+        state.update_bfd_peer()
+        out, state.effects = state.effects, []
+        usual = type(event) is ev.TimerFired and out == [state.own_advert]
+        state.repetition = master.repetition(state) if usual else None
         return out
 
     def _refuse(self, event: ev.Event) -> None:
         """Raise for events that are illegal because of the instance's data, not its state."""
         match event:
-            case ev.Started() if self._record.started:
+            case ev.Started() if self._state.started:
                 raise IllegalTransitionError(f"{self.key}: started already")
             case ev.TakeOver() if not self.waits_for_group:
                 raise IllegalTransitionError(f"{self.key}: has a master, and cannot take over")

@@ -1,7 +1,6 @@
 """Handle the events that all states share: start, stop, faults, tracking, reload, suspension.
 
-The table in ``instance.py`` refers to these handlers; each takes the record, its event and the
-time.
+The table in ``instance.py`` refers to these handlers, and explains the marks in the comments.
 """
 
 from math import inf
@@ -9,7 +8,7 @@ from typing import NamedTuple, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.machine.fast_failover import Suspicion
+from lvskeeper.core.vrrp.machine.fast_failover import BfdSuspicion
 from lvskeeper.core.vrrp.machine.instance_state import InstanceState
 from lvskeeper.core.vrrp.machine.timers import OWNER, skew_time
 from lvskeeper.core.vrrp.spec import Start
@@ -17,90 +16,86 @@ from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind, State
 from lvskeeper.units import NO_ADDRESS
 
 
-def on_start(r: InstanceState, event: ev.Started, now: float) -> None:
-    """Start as backup or in FAULT, or later if tracking results are missing.
-
-    The successor of a master does not wait for the master-down time, because its clients would wait
-    too.
-    """
-    r.started = True
-    _leave_init(r, now)
-    if (
-        event.succeeds
-        and r.state is State.BACKUP
-        and r.spec.preempts
-        and not r.spec.effective_preempt_delay
-    ):
-        r.deadline, r.cause = now, Cause.START
+def on_start(state: InstanceState, event: ev.Started, now: float) -> None:
+    """Start as backup (RFC 5798 6.4.1) or in FAULT, or later if tracking results are missing."""
+    state.started = True
+    _leave_init(state, now)
+    preempts_at_once = state.spec.preempts and not state.spec.effective_preempt_delay
+    if event.succeeds and state.current is State.BACKUP and preempts_at_once:
+        # lvskeeper: it has the addresses of a master that a reload removed, so clients are waiting.
+        state.deadline, state.cause = now, Cause.START
 
 
-def _leave_init(r: InstanceState, now: float) -> None:
-    if not r.started:
+def _leave_init(state: InstanceState, now: float) -> None:
+    if not state.started:
         return
-    if r.blocking:
-        r.out.append(fx.FaultsChanged(r.key, r.blocking))
-        r.change(State.FAULT, Cause.START, now)
-    elif not r.verdict.pending:
-        r.change(State.BACKUP, Cause.START, now)
-        r.deadline = now + _first_wait(r)
+    if state.blocking:  # keepalived: the RFC has no FAULT
+        state.effects.append(fx.FaultsChanged(state.key, state.blocking))
+        state.enter(State.FAULT, Cause.START, now)
+    elif not state.tracking.pending:
+        state.enter(State.BACKUP, Cause.START, now)
+        state.deadline = now + _first_wait(state)
 
 
-def _first_wait(r: InstanceState) -> float:
-    spec = r.spec
-    if spec.start is Start.BACKUP or r.impaired:
-        return r.master_down
-    if spec.owner:
+def _first_wait(state: InstanceState) -> float:
+    spec = state.spec
+    if spec.start is Start.BACKUP or state.impaired:  # RFC: set the master-down timer
+        return state.master_down
+    if spec.owner:  # RFC: the owner of the addresses is master at once
         return 0.0
+    # keepalived: `state MASTER` waits for one advert only.
     return spec.interval + skew_time(spec.version, OWNER, spec.interval)
 
 
-def on_stop(r: InstanceState, _event: ev.Stopped, now: float) -> None:
-    """Stop; a master resigns, so that its peers need not wait."""
-    if r.state is State.MASTER:
-        r.give_up(resign=True)
-    if r.started:
-        r.started = False
-        r.change(State.INIT, Cause.STOP, now)
+def on_stop(state: InstanceState, _event: ev.Stopped, now: float) -> None:
+    """Shut down (RFC 5798 6.4.2, 6.4.3); a master resigns, so that its peers need not wait."""
+    if state.current is State.MASTER:
+        state.release_addresses(resign=True)
+    if state.started:
+        state.started = False
+        state.enter(State.INIT, Cause.STOP, now)
 
 
-def on_fault(r: InstanceState, event: ev.Faulted | ev.Healed, now: float) -> None:
+def on_fault(state: InstanceState, event: ev.Faulted | ev.Healed, now: float) -> None:
     """Add or remove a fault."""
     if isinstance(event, ev.Faulted):
-        exchange_fault(r, None, event.fault, now)
+        exchange_fault(state, None, event.fault, now)
     else:
-        exchange_fault(r, event.fault, None, now)
+        exchange_fault(state, event.fault, None, now)
 
 
-def exchange_fault(r: InstanceState, old: Fault | None, new: Fault | None, now: float) -> None:
+def exchange_fault(state: InstanceState, old: Fault | None, new: Fault | None, now: float) -> None:
     """Replace the fault *old* by *new* in one step."""
-    before = _before(r)
+    before = _before(state)
     if old is not None:
-        r.faults.discard(old)
+        state.faults.discard(old)
     if new is not None:
-        r.faults.add(new)
-    _apply_faults(r, before, now)
+        state.faults.add(new)
+    _apply_faults(state, before, now)
 
 
-def on_source(r: InstanceState, event: ev.SourceChanged, now: float) -> None:
+def on_source(state: InstanceState, event: ev.SourceChanged, now: float) -> None:
     """Change the source address of sent adverts; a missing address is a fault."""
-    before = _before(r)
-    r.source = event.source
-    change = r.faults.add if event.source == NO_ADDRESS else r.faults.discard
-    change(Fault(FaultKind.NO_SOURCE))
-    _apply_faults(r, before, now)
+    before = _before(state)
+    state.source = event.source
+    if event.source == NO_ADDRESS:
+        state.faults.add(Fault(FaultKind.NO_SOURCE))
+    else:
+        state.faults.discard(Fault(FaultKind.NO_SOURCE))
+    _apply_faults(state, before, now)
 
 
-def on_tracking_result(r: InstanceState, event: ev.Judged, now: float) -> None:
+def on_tracking_result(state: InstanceState, event: ev.Judged, now: float) -> None:
     """Apply the result of tracking: priority, faults, missing results."""
-    before = _before(r)
-    r.verdict = event.verdict
-    _apply_faults(r, before, now)
+    before = _before(state)
+    state.tracking = event.tracking
+    _apply_faults(state, before, now)
 
 
-def _shift(r: InstanceState, by: float, now: float) -> None:
+def _shift(state: InstanceState, by: float, now: float) -> None:
     """Extend a running master-down timer *by* seconds; its start stays the same."""
-    if r.state is State.BACKUP and r.deadline != inf and not r.installing:
-        r.deadline = max(now, r.deadline + by)
+    if state.current is State.BACKUP and state.deadline != inf and not state.installing:
+        state.deadline = max(now, state.deadline + by)
 
 
 @final
@@ -113,72 +108,75 @@ class _Before(NamedTuple):
     master_down: float
 
 
-def _before(r: InstanceState) -> _Before:
-    return _Before(r.blocking, r.impairments, r.priority, r.master_down)
+def _before(state: InstanceState) -> _Before:
+    return _Before(state.blocking, state.impairments, state.priority, state.master_down)
 
 
-def _apply_faults(r: InstanceState, before: _Before, now: float) -> None:
+def _apply_faults(state: InstanceState, before: _Before, now: float) -> None:
     """Report what changed, and enter or leave FAULT if the faults require it."""
-    impairments = r.impairments
+    impairments = state.impairments
     if impairments != before.impairments:
-        r.out.append(fx.ImpairmentsChanged(r.key, impairments))
-    if r.priority != before.priority:
-        r.out.append(fx.PriorityChanged(r.key, r.state, before.priority, r.priority_sum))
-    _shift(r, r.master_down - before.master_down, now)
-    if before.impairments and not impairments and r.cause is Cause.PRIORITY_ZERO:
-        # The master has resigned, and this backup no longer has to let a healthy one go first
-        _shift(r, min(0.0, now + r.resignation_skew - r.deadline), now)
-    if r.state is State.INIT:
-        _leave_init(r, now)
+        state.effects.append(fx.ImpairmentsChanged(state.key, impairments))
+    if state.priority != before.priority:
+        state.effects.append(
+            fx.PriorityChanged(state.key, state.current, before.priority, state.priority_sum)
+        )
+    _shift(state, state.master_down - before.master_down, now)
+    if before.impairments and not impairments and state.cause is Cause.PRIORITY_ZERO:
+        # lvskeeper: the master has resigned, and this backup need no longer let others go first.
+        _shift(state, min(0.0, now + state.resignation_skew - state.deadline), now)
+    if state.current is State.INIT:
+        _leave_init(state, now)
         return
-    faults = r.blocking
+    faults = state.blocking
     if faults != before.blocking:
-        r.out.append(fx.FaultsChanged(r.key, faults))
-    if bool(impairments) is not bool(before.impairments) and r.state is State.MASTER:
-        # Offer the role to healthy routers, or show them the normal priority
-        r.deadline = now
-        r.forget_past_offer(now)
-    if faults and r.state is not State.FAULT:
-        if r.state is State.MASTER:
-            r.give_up(resign=True)
-        r.change(State.FAULT, Cause.FAULT, now)
-    elif not faults and r.state is State.FAULT and not r.verdict.pending:
-        r.change(State.BACKUP, Cause.HEALED, now)
-        r.deadline = now if r.spec.owner and not r.impaired else now + r.master_down
+        state.effects.append(fx.FaultsChanged(state.key, faults))
+    if bool(impairments) is not bool(before.impairments) and state.current is State.MASTER:
+        # lvskeeper: offer the role to healthy routers now, or show them the normal priority.
+        state.deadline = now
+        state.forget_past_offer(now)
+    if faults and state.current is not State.FAULT:  # keepalived: the RFC has no FAULT
+        if state.current is State.MASTER:
+            state.release_addresses(resign=True)
+        state.enter(State.FAULT, Cause.FAULT, now)
+    elif not faults and state.current is State.FAULT and not state.tracking.pending:
+        state.enter(State.BACKUP, Cause.HEALED, now)
+        is_master_at_once = state.spec.owner and not state.impaired  # as at the start
+        state.deadline = now if is_master_at_once else now + state.master_down
 
 
-def on_reconfigured(r: InstanceState, event: ev.Reconfigured, now: float) -> None:
+def on_reconfigured(state: InstanceState, event: ev.Reconfigured, now: float) -> None:
     """Apply another configuration; what did not change continues undisturbed."""
-    down = r.master_down
-    learned = r.known != r.spec.interval
-    old, r.spec = r.spec, event.spec
+    down = state.master_down
+    learned = state.advert_interval != state.spec.interval
+    old, state.spec = state.spec, event.spec
     if event.spec.fast_failover != old.fast_failover:
-        r.suspicion = Suspicion()
+        state.bfd_suspicion = BfdSuspicion()
     if not learned:
-        r.known = event.spec.interval
-    r.demoted = r.demoted and event.spec.owner
-    r.grouped = event.grouped
-    if r.waits_for_group and not event.grouped:
+        state.advert_interval = event.spec.interval
+    state.owner_demoted = state.owner_demoted and event.spec.owner
+    state.grouped = event.grouped
+    if state.waits_for_group and not event.grouped:
         # There are no other members to wait for any more
-        r.waits_for_group, r.deadline = False, now
-    _shift(r, r.master_down - down, now)
-    if r.state is State.MASTER:
+        state.waits_for_group, state.deadline = False, now
+    _shift(state, state.master_down - down, now)
+    if state.current is State.MASTER:
         # Send the new priority, interval and addresses now, not after the current interval
-        r.deadline = now
+        state.deadline = now
     if event.spec.source != old.source:
-        on_source(r, ev.SourceChanged(event.spec.source), now)
-    on_tracking_result(r, ev.Judged(event.verdict), now)
+        on_source(state, ev.SourceChanged(event.spec.source), now)
+    on_tracking_result(state, ev.Judged(event.tracking), now)
 
 
-def on_resumed(r: InstanceState, _event: ev.Resumed, now: float) -> None:
+def on_resumed(state: InstanceState, _event: ev.Resumed, now: float) -> None:
     """Continue as backup after a suspension, because the known state is out of date."""
-    if r.state is State.MASTER:
-        r.give_up(resign=False)
-        r.change(State.BACKUP, Cause.RESUMED, now)
-    r.stop_taking()
-    r.waits_for_group, r.overdue, r.discarded = False, inf, None
-    r.deadline = now + r.master_down
+    if state.current is State.MASTER:
+        state.release_addresses(resign=False)
+        state.enter(State.BACKUP, Cause.RESUMED, now)
+    state.cancel_takeover()
+    state.waits_for_group, state.plain_deadline, state.discarded = False, inf, None
+    state.deadline = now + state.master_down
 
 
-def ignore(_record: InstanceState, _event: ev.Event, _now: float) -> None:
+def ignore(_state: InstanceState, _event: ev.Event, _now: float) -> None:
     """Ignore an event that may come at any time and has no meaning in this state."""

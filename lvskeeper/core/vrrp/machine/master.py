@@ -1,7 +1,6 @@
-"""Handle the events of a master: it sends adverts, and resolves conflicts with other masters.
+"""Handle the events of a master (RFC 5798 6.4.3): it sends adverts, and yields to a stronger one.
 
-The table in ``instance.py`` refers to these handlers; each takes the record, its event and the
-time.
+The table in ``instance.py`` refers to these handlers, and explains the marks in the comments.
 """
 
 from typing import Final
@@ -13,207 +12,228 @@ from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL, InstanceState
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, master_down_time
 from lvskeeper.core.vrrp.states import HANDOVER, Cause, Occasion, State
-from lvskeeper.core.vrrp.types import Advert
-from lvskeeper.units import Address
 
 MAX_OWNER_ADVERTS: Final = 2
 MAX_OWNER_INTERVALS: Final = 1.2
 """How long an owner tolerates another owner before it lowers its priority to 254 (keepalived)."""
 
+# -- an advert is received
 
-def on_advert(r: InstanceState, event: ev.AdvertHeard, now: float) -> None:
-    """Yield to a stronger master; make a weaker master yield."""
-    advert, source = event.advert, event.source
-    if r.spec.owner and r.spec.owner_ignore_adverts and not r.impaired:
+
+def on_advert(state: InstanceState, event: ev.AdvertHeard, now: float) -> None:
+    """Handle the advert of another master."""
+    if state.spec.owner and state.spec.owner_ignore_adverts and not state.impaired:
+        return  # keepalived: `owner_ignore_adverts`
+    claim = Claim(event.source, event.advert.priority, event.advert.interval, now)
+    if claim.priority == 0:  # RFC (705)
+        _on_resignation(state, claim, now)
         return
-    if advert.priority == 0:
-        _on_resignation(r, advert, source, now)
+    advertised = state.advertised
+    state.check_bfd_false_alarm(claim.address, now)
+    if claim.strength == state.strength:
+        # keepalived: two routers have one address, so nothing can decide between them.
+        if state.should_report(claim.address):
+            state.effects.append(fx.OwnAddressReceived(state.key))
         return
-    advertised = r.advertised
-    r.acquit(source, now)
-    if advert.priority == r.priority and source == r.source:
-        if r.complains(source):
-            r.out.append(fx.OwnAddressReceived(r.key))
-        return
-    if r.spec.owner and advert.priority == OWNER:
-        _bear_owner(r, advert, source, now)
-    claim = Claim(source, advert.priority, advert.interval, now)
-    is_ignored = precedence.ignores(r, claim)
-    is_weak = is_ignored or (advert.priority == LOWEST and r.standing is not None)
-    if is_weak and r.is_last_advert(source, now):
-        # Its sender has yielded already, so it must not beat a successor with priority 1.
-        r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
+    if state.spec.owner and claim.priority == OWNER:
+        _on_second_owner(state, claim, now)
+    _resolve_conflict(state, claim, advertised, now)
+
+
+def _resolve_conflict(state: InstanceState, claim: Claim, advertised: int, now: float) -> None:
+    """Yield to a stronger master, or make a weaker one yield; this router had sent *advertised*."""
+    is_ignored = precedence.ignores(state, claim)
+    has_stepped_back = is_ignored or (claim.priority == LOWEST and state.standing is not None)
+    if has_stepped_back and state.is_last_advert(claim.address, now):
+        # lvskeeper: its sender has yielded already, so it must not beat a successor of priority 1.
+        state.effects.append(fx.Announce(state.key, Occasion.LOWER_PRIORITY))
     elif is_ignored:
-        # It would answer an advert with its own, so only the neighbours get a reply.
-        r.note_claim(advert, source, r.own_claim(), now)
-        r.out.append(fx.Announce(r.key, Occasion.CONTENTION))
-    elif (
-        claim.strength > (r.priority, r.source) or r.offering or precedence.steps_back_for(r, claim)
-    ):
-        _yield(r, advert, source, now)
-    elif (advert.priority, source) > (min(advertised, r.priority), r.source):
-        _yield(r, advert, source, now, Cause.FALSE_ALARM)
-    else:
-        _insist(r, advert, source, now)
+        # lvskeeper: its links have failed. It would answer an advert with its own, so only the
+        # neighbours get a reply.
+        state.note_claim(claim, state.own_claim())
+        state.effects.append(fx.Announce(state.key, Occasion.CONTENTION))
+    elif claim.strength > state.strength:  # RFC (725) to (735)
+        _become_backup(state, claim, now)
+    elif state.offering or precedence.steps_back_for(state, claim):
+        # lvskeeper: this router has invited another one, which may have priority 1 too.
+        _become_backup(state, claim, now)
+    elif claim.strength > (min(advertised, state.priority), state.source):
+        # lvskeeper: the master that BFD found dead is alive, and keeps its role.
+        _become_backup(state, claim, now, Cause.FALSE_ALARM)
+    else:  # RFC (775)
+        _stay_master(state, claim, now)
 
 
-def _on_resignation(r: InstanceState, advert: Advert, source: Address, now: float) -> None:
-    r.out.append(fx.PeerResigned(r.key, source, obeyed=False))
-    r.report_end(r.watch.end(now, gone=source), now)
-    if r.offering and source > r.source:
-        # Both are impaired and offer their role
-        _yield(r, advert, source, now)
+def _on_resignation(state: InstanceState, claim: Claim, now: float) -> None:
+    state.effects.append(fx.PeerResigned(state.key, claim.address, obeyed=False))
+    state.end_contention(now, gone=claim.address)
+    if state.offering and claim.address > state.source:
+        # lvskeeper: both are impaired and offer their role, so the addresses decide.
+        _become_backup(state, claim, now)
         return
-    r.offer_ends = min(r.offer_ends, now)
-    _answer(r, now)
-    if r.impaired:
-        # The other router may yield to this router's offer without an advert, so announce now.
-        r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
+    state.offer_ends = min(state.offer_ends, now)
+    _advertise_at_once(state, now)  # RFC (710), (715)
+    if state.impaired:
+        # lvskeeper: the other router may yield to this router's offer without a last advert.
+        state.effects.append(fx.Announce(state.key, Occasion.LOWER_PRIORITY))
 
 
-def _bear_owner(r: InstanceState, advert: Advert, source: Address, now: float) -> None:
-    """Lower the priority if another owner, with a lower address, does not yield in time.
-
-    Normally the owner with the higher address stays master.
-    """
-    if r.owner_since is None:
-        r.owner_since = (now, 0)
+def _on_second_owner(state: InstanceState, claim: Claim, now: float) -> None:
+    # keepalived: the owner with the lower address should yield. If it does not do so in time, this
+    # one lowers its priority.
+    if state.owner_conflict is None:
+        state.owner_conflict = (now, 0)
         return
-    first, sent = r.owner_since
-    longest = MAX_OWNER_INTERVALS * max(advert.interval, r.spec.interval)
-    if sent >= MAX_OWNER_ADVERTS and now - first > longest:
-        r.demoted = True
-        r.out.append(fx.OwnerConflict(r.key, source))
+    began, sent = state.owner_conflict
+    longest = MAX_OWNER_INTERVALS * max(claim.interval, state.spec.interval)
+    if sent >= MAX_OWNER_ADVERTS and now - began > longest:
+        state.owner_demoted = True
+        state.effects.append(fx.OwnerConflict(state.key, claim.address))
 
 
-def _yield(
-    r: InstanceState, advert: Advert, source: Address, now: float, cause: Cause | None = None
+def _become_backup(
+    state: InstanceState, master: Claim, now: float, cause: Cause | None = None
 ) -> None:
-    r.give_up(resign=False)
-    weaker = (advert.priority, source) > (r.priority, r.source)
-    if weaker and (r.spec.higher_prio_send_advert or HANDOVER in r.faults):
-        # This advert makes the other master announce its addresses again. Send it after the
-        # addresses are released: otherwise this kernel would answer for them, and switches would
-        # send frames for a virtual MAC to this port.
-        r.out.append(fx.SendAdvert(r.key, r.priority))
-    higher = advert.priority > r.priority
-    r.change(
-        State.BACKUP,
-        cause or (Cause.HIGHER_PRIORITY if higher else Cause.HIGHER_ADDRESS),
-        now,
-        peer=source,
-        peer_priority=advert.priority,
-    )
-    r.master = Claim(source, advert.priority, advert.interval, now)
-    r.usual = source, advert.priority
-    r.deadline = now + r.learn(advert.interval)
+    state.release_addresses(resign=False)
+    # keepalived: `higher_prio_send_advert` makes the other master announce its addresses again.
+    # lvskeeper: so does a handover, in which both had the addresses for a moment.
+    sends_last_advert = state.spec.higher_prio_send_advert or HANDOVER in state.faults
+    if sends_last_advert and master.strength > state.strength:
+        # Only after the release: otherwise this kernel would answer for the addresses, and switches
+        # would send frames for a virtual MAC to this port.
+        state.effects.append(fx.SendAdvert(state.key, state.priority))
+    if cause is None:
+        cause = Cause.HIGHER_PRIORITY if master.priority > state.priority else Cause.HIGHER_ADDRESS
+    state.enter(State.BACKUP, cause, now, peer=master.address, peer_priority=master.priority)
+    state.master = master
+    state.highest_priority = master.address, master.priority
+    state.learn_interval(master.interval)  # RFC (745)
+    state.deadline = now + state.master_down  # RFC (750) to (760)
 
 
-def _insist(r: InstanceState, advert: Advert, source: Address, now: float) -> None:
-    if r.is_last_advert(source, now):
-        r.out.append(fx.Announce(r.key, Occasion.LOWER_PRIORITY))
+def _stay_master(state: InstanceState, weaker: Claim, now: float) -> None:
+    # keepalived: the neighbours may have learned the other master's MAC address, so this one
+    # answers and announces, although the RFC only discards the advert.
+    if state.is_last_advert(weaker.address, now):
+        state.effects.append(fx.Announce(state.key, Occasion.LOWER_PRIORITY))
         return
-    # After a false alarm of BFD, the backup stays master until it receives an advert.
-    alarmed = r.spec.fast_failover is not None and r.watch.current is None
-    r.note_claim(advert, source, r.own_claim(), now)
-    r.out.append(fx.LowerReceived(r.key, source, advert.priority))
-    if alarmed or not r.spec.lower_prio_no_advert:
-        _answer(r, now)
-    lasts = r.watch.current is not None and now - r.watch.current.since > advert.interval / 2
-    r.out.append(fx.Announce(r.key, Occasion.CONTENTION if lasts else Occasion.LOWER_PRIORITY))
+    # lvskeeper: after a false alarm of BFD, the other router stays master until it gets an advert.
+    may_be_alarm = state.spec.fast_failover is not None and state.contention_watch.current is None
+    state.note_claim(weaker, state.own_claim())
+    state.effects.append(fx.LowerReceived(state.key, weaker.address, weaker.priority))
+    if may_be_alarm or not state.spec.lower_prio_no_advert:
+        _advertise_at_once(state, now)
+    contention = state.contention_watch.current
+    lasts = contention is not None and now - contention.since > weaker.interval / 2
+    occasion = Occasion.CONTENTION if lasts else Occasion.LOWER_PRIORITY
+    state.effects.append(fx.Announce(state.key, occasion))
 
 
-def on_timer(r: InstanceState, _event: ev.TimerFired, now: float) -> None:
+# -- the advert timer fires
+
+
+def on_timer(state: InstanceState, _event: ev.TimerFired, now: float) -> None:
     """Send the advert that is due."""
-    if now < r.deadline or r.needs_recheck(now):
+    # lvskeeper: after a stall, another router may be master by now, so read its adverts first.
+    if now < state.deadline or state.needs_recheck(now):
         return
-    if _slept_too_long(r, now):
-        r.give_up(resign=False)
-        r.change(State.BACKUP, Cause.STALLED, now)
-        r.deadline = now + r.master_down
+    if _was_replaced_during_stall(state, now):  # keepalived: `timer_expired_backup`
+        state.release_addresses(resign=False)
+        state.enter(State.BACKUP, Cause.STALLED, now)
+        state.deadline = now + state.master_down
         return
-    if r.impaired and now >= _next_offer(r):
-        _invite_takeover(r, now)
+    if state.impaired and now >= _next_offer(state):
+        # lvskeeper: a healthy router with `nopreempt` takes over only after priority 0.
+        _offer_role(state, now)
         return
-    due = r.deadline
-    _advertise(r, now)
-    # Small delays do not add up; after a long delay the schedule starts again
-    interval = r.spec.interval
-    r.deadline = due + interval if now - due < interval / 2 else now + interval
-    if r.watch.current:
-        r.report_end(r.watch.end(now), now)
+    _advertise(state, now)  # RFC: send an advert, and set the timer again
+    due, interval = state.deadline, state.spec.interval
+    if now - due < interval / 2:
+        state.deadline = due + interval  # small delays must not add up
+    else:
+        state.deadline = now + interval
+    if state.contention_watch.current:
+        state.end_contention(now)
 
 
-def repetition(r: InstanceState) -> fx.SendAdvert | None:
+def repetition(state: InstanceState) -> fx.SendAdvert | None:
     """Return the advert just sent if later timers only need to repeat it, else ``None``."""
-    if r.faults or r.impaired or r.owner_since or r.watch.current or r.spec.timer_expired_backup:
+    if state.faults or state.impaired or state.owner_conflict or state.contention_watch.current:
         return None
-    return None if r.grouped or r.advertised != r.priority else r.own_advert
+    if state.spec.timer_expired_backup or state.grouped or state.advertised != state.priority:
+        return None
+    return state.own_advert
 
 
-def _next_offer(r: InstanceState) -> float:
-    """Return when to offer the role again; a director that has just started gets some time."""
-    named = max(r.outranked_since + r.spec.interval, r.offer_ends) + r.spec.interval
-    return min(r.offer_ends + OFFER_INTERVAL, named)
-
-
-def _invite_takeover(r: InstanceState, now: float) -> None:
-    """Offer the role to healthy routers."""
-    r.out.append(fx.SendAdvert(r.key, 0))
-    r.sent = now
-    r.wait_for_healthy(now)
-
-
-def _slept_too_long(r: InstanceState, now: float) -> bool:
-    """Return whether another router must have taken over meanwhile (``timer_expired_backup``)."""
-    spec = r.spec
+def _was_replaced_during_stall(state: InstanceState, now: float) -> bool:
+    spec = state.spec
     if not spec.timer_expired_backup or spec.preempt:
         return False
     other = master_down_time(
         spec.version, spec.timer_expired_backup, spec.interval, spec.down_timer_adverts
     )
-    return now - r.sent > other
+    return now - state.last_sent_at > other
 
 
-def _answer(r: InstanceState, now: float) -> None:
-    """Send an advert at once, and restart the advert interval."""
-    _advertise(r, now)
-    r.reread_sockets = False
-    r.deadline = now + r.spec.interval
+def _next_offer(state: InstanceState) -> float:
+    """Return when to offer the role again; a director that has just started gets some time."""
+    interval = state.spec.interval
+    for_known_peer = max(state.outranked_since + interval, state.offer_ends) + interval
+    return min(state.offer_ends + OFFER_INTERVAL, for_known_peer)
 
 
-def _advertise(r: InstanceState, now: float) -> None:
-    """Send an advert; also announce the addresses if the last advert was too long ago."""
-    r.advertise()
-    if now - r.sent > 2 * r.spec.interval:
-        r.out.append(fx.Announce(r.key, Occasion.STALL))
-    r.sent = now
-    if r.owner_since:
-        first, sent = r.owner_since
-        r.owner_since = (first, sent + 1)
+def _offer_role(state: InstanceState, now: float) -> None:
+    """Send priority 0, but keep the addresses."""
+    state.effects.append(fx.SendAdvert(state.key, 0))
+    state.last_sent_at = now
+    state.begin_offer(now)
 
 
-def on_addresses_lost(r: InstanceState, _event: ev.AddressesLost, _now: float) -> None:
-    """Restore addresses that another program removed; keepalived starts an election instead."""
-    r.out += fx.HoldAddresses(r.key), fx.Announce(r.key, Occasion.RESTORED)
+def _advertise_at_once(state: InstanceState, now: float) -> None:
+    """Send an advert, and restart the advert timer."""
+    _advertise(state, now)
+    state.sockets_reread = False
+    state.deadline = now + state.spec.interval
 
 
-def on_announcement_due(r: InstanceState, event: ev.AnnouncementDue, _now: float) -> None:
-    """Announce the addresses for a reason outside the VRRP protocol."""
-    r.out.append(fx.Announce(r.key, event.occasion))
+def _advertise(state: InstanceState, now: float) -> None:
+    state.advertise()
+    if now - state.last_sent_at > 2 * state.spec.interval:
+        # lvskeeper: a backup may have taken over and yielded meanwhile.
+        state.effects.append(fx.Announce(state.key, Occasion.STALL))
+    state.last_sent_at = now
+    if state.owner_conflict:
+        began, sent = state.owner_conflict
+        state.owner_conflict = (began, sent + 1)
 
 
-def on_stand_back(r: InstanceState, _event: ev.StandBack, now: float) -> None:
+# -- keepalived: events from the sync group
+
+
+def on_stand_back(state: InstanceState, _event: ev.StandBack, now: float) -> None:
     """Become backup with the rest of the sync group."""
-    r.give_up(resign=False)
-    r.change(State.BACKUP, Cause.GROUP, now)
-    r.deadline = now + r.master_down
+    state.release_addresses(resign=False)
+    state.enter(State.BACKUP, Cause.GROUP, now)
+    state.deadline = now + state.master_down
 
 
-def on_offered(r: InstanceState, event: ev.Offered, now: float) -> None:
+# -- lvskeeper: other events
+
+
+def on_offered(state: InstanceState, event: ev.Offered, now: float) -> None:
     """Offer the role together with the rest of the sync group, and for as long."""
     if event.until > now:
-        if not r.offering:
-            _invite_takeover(r, now)
-        r.deadline = event.until
-    r.offer_ends = event.until
+        if not state.offering:
+            _offer_role(state, now)
+        state.deadline = event.until
+    state.offer_ends = event.until
+
+
+def on_addresses_lost(state: InstanceState, _event: ev.AddressesLost, _now: float) -> None:
+    """Restore addresses that another program removed; keepalived starts an election instead."""
+    state.effects += fx.HoldAddresses(state.key), fx.Announce(state.key, Occasion.RESTORED)
+
+
+def on_announcement_due(state: InstanceState, event: ev.AnnouncementDue, _now: float) -> None:
+    """Announce the addresses for a reason outside the VRRP protocol."""
+    state.effects.append(fx.Announce(state.key, event.occasion))

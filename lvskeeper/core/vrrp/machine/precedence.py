@@ -34,135 +34,154 @@ ANNOUNCEMENTS_DELAY: Final = 0.1
 """Seconds after an advert in which keepalived may announce; a take-over must come after that."""
 
 
-def on_compared(r: InstanceState, event: ev.Compared, _now: float) -> None:
+def on_compared(state: InstanceState, event: ev.Compared, _now: float) -> None:
     """Note the conditions; :func:`follow` acts on them."""
-    r.standing = event.standing
+    state.standing = event.standing
 
 
-def follow(r: InstanceState, now: float) -> None:
+def follow(state: InstanceState, now: float) -> None:
     """Bring the instance in line with the order; call it after each event."""
-    standing, wanted, outranked = r.standing, None, False
+    standing, wanted, outranked = state.standing, None, False
     if standing is not None and (best := successor(standing.peers)) is not None:
-        criterion = outranks(best, _own(r, standing))
+        criterion = outranks(best, _own(state, standing))
         outranked = criterion is not None
-        wanted = _reason_to_step_back(r, standing, best, criterion)
-    r.outranked_since = min(r.outranked_since, now) if outranked else inf
-    if wanted != r.steps_back:
-        old, r.steps_back = r.steps_back, wanted
-        lifecycle.exchange_fault(r, old, wanted, now)
-    if r.state is State.BACKUP and not r.installing:
-        _follow_as_backup(r, now)
+        wanted = _reason_to_step_back(state, standing, best, criterion)
+    state.outranked_since = min(state.outranked_since, now) if outranked else inf
+    if wanted != state.step_back_fault:
+        old, state.step_back_fault = state.step_back_fault, wanted
+        lifecycle.exchange_fault(state, old, wanted, now)
+    if state.current is State.BACKUP and not state.installing:
+        _follow_as_backup(state, now)
 
 
 def _reason_to_step_back(
-    r: InstanceState, standing: Standing, best: Condition, criterion: Criterion | None
+    state: InstanceState, standing: Standing, best: Condition, criterion: Criterion | None
 ) -> Fault | None:
     if criterion in OF_LINKS and standing.lost_links:
         # An impaired master would not yield to a peer that is impaired, too.
         kind = FaultKind.UNUSABLE_LINK if best.impaired else FaultKind.SILENT_LINK
         return Fault(kind, standing.lost_links)
     # The peers of a new master count only once they have been compared with it as a master.
-    if criterion in PREFERENCES and r.state is State.MASTER and standing.own.master:
+    if criterion in PREFERENCES and state.current is State.MASTER and standing.own.master:
         return Fault(FaultKind.NO_IP) if criterion is Criterion.PROOF else HANDOVER
     return None
 
 
-def _follow_as_backup(r: InstanceState, now: float) -> None:
-    if r.cause is Cause.PRIORITY_ZERO:
-        if r.impaired and _leads(r, r.former) and _better_backup(r, r.former) is None:
-            r.deadline = min(r.deadline, now + r.resignation_skew)
+def _follow_as_backup(state: InstanceState, now: float) -> None:
+    if state.cause is Cause.PRIORITY_ZERO:
+        # An impaired backup lets healthy ones go first, unless it is known to be the best one.
+        if (
+            state.impaired
+            and _leads(state, state.previous_master)
+            and _better_backup(state, state.previous_master) is None
+        ):
+            state.deadline = min(state.deadline, now + state.resignation_skew)
         return
-    if (latest := _present_master(r, now)) is None:
+    if (latest := _present_master(state, now)) is None:
         return
-    if latest.priority >= r.priority or not r.spec.preempts:
-        r.overdue = inf  # VRRP accepts this master too
-    elif not defers_to(r, latest):
-        if r.overdue != inf:
+    if latest.priority >= state.priority or not state.spec.preempts:
+        state.plain_deadline = inf  # VRRP accepts this master too
+    elif not defers_to(state, latest):
+        if state.plain_deadline != inf:  # its reason to defer has ended
             soonest = max(now, latest.received + ANNOUNCEMENTS_DELAY)
-            r.deadline, r.overdue = min(r.deadline, max(soonest, r.overdue)), inf
-            r.discarded, r.former, r.renewal = latest, latest.address, None
-    elif latest is r.discarded and r.overdue == inf and r.cause is Cause.SILENCE:
-        defer(r, now)
-        r.deadline, r.waits_for_group = max(now, latest.received + r.master_down), False
+            state.deadline, state.plain_deadline = (
+                min(state.deadline, max(soonest, state.plain_deadline)),
+                inf,
+            )
+            state.discarded, state.previous_master, state.renewal = latest, latest.address, None
+    elif latest is state.discarded and state.plain_deadline == inf and state.cause is Cause.SILENCE:
+        # It has a new reason to defer, so the advert that it has discarded counts after all.
+        defer(state, now)
+        state.deadline, state.waits_for_group = max(now, latest.received + state.master_down), False
 
 
-def _present_master(r: InstanceState, now: float) -> Claim | None:
+def _present_master(state: InstanceState, now: float) -> Claim | None:
     """Return the sender of the last advert, unless a stronger master makes it yield."""
-    master, other = r.master, r.discarded
+    master, other = state.master, state.discarded
     if master is None or other is None:
         return master or other
     is_beaten = other.address != master.address and other.strength < master.strength
-    return master if is_beaten and not master.over(now) else other
+    if is_beaten and not master.is_over(now):
+        return master
+    return other
 
 
-def defer(r: InstanceState, now: float) -> None:
+def defer(state: InstanceState, now: float) -> None:
     """Remember when plain VRRP would take over, before an advert moves the timer."""
-    r.overdue = min(r.overdue, now if r.waits_for_group else r.deadline)
+    state.plain_deadline = min(
+        state.plain_deadline, now if state.waits_for_group else state.deadline
+    )
 
 
-def note_advert(r: InstanceState, source: Address, priority: int) -> None:
+def note_advert(state: InstanceState, claim: Claim) -> None:
     """Remember the highest priority of the master: all that some routers show of their health."""
-    known, highest = r.usual
-    # Priority 1 alone may mean that the master is impaired.
-    r.usual = source, max(priority, highest if source == known else LOWEST + 1)
+    sender, highest = state.highest_priority
+    if claim.address != sender:
+        highest = LOWEST + 1  # so priority 1 alone counts as a fall: the master may be impaired
+    state.highest_priority = claim.address, max(claim.priority, highest)
 
 
-def defers_to(r: InstanceState, master: Claim) -> bool:
+def defers_to(state: InstanceState, master: Claim) -> bool:
     """Return whether this backup leaves the addresses to *master*, whatever the priorities are."""
-    if (standing := r.standing) is None:
+    if (standing := state.standing) is None:
         return False
-    return outranks(_condition_of(r, standing, master), _own(r, standing)) is not None
+    return outranks(_condition_of(state, standing, master), _own(state, standing)) is not None
 
 
-def ignores(r: InstanceState, master: Claim) -> bool:
+def ignores(state: InstanceState, master: Claim) -> bool:
     """Return whether the adverts of *master* do not count, because its links have failed."""
-    if (standing := r.standing) is None:
+    if (standing := state.standing) is None:
         return False
-    return outranks(_own(r, standing), _condition_of(r, standing, master)) in OF_LINKS
+    return outranks(_own(state, standing), _condition_of(state, standing, master)) in OF_LINKS
 
 
-def steps_back_for(r: InstanceState, master: Claim) -> bool:
+def steps_back_for(state: InstanceState, master: Claim) -> bool:
     """Return whether this master yields to *master*, even if both have the lowest priority."""
-    if (standing := r.standing) is None or not r.impaired:
+    if (standing := state.standing) is None or not state.impaired:
         return False
     known = _published(standing, master.address) is not None
-    return known and outranks(_condition_of(r, standing, master), _own(r, standing)) is not None
+    return (
+        known
+        and outranks(_condition_of(state, standing, master), _own(state, standing)) is not None
+    )
 
 
-def resignation_delay(r: InstanceState, source: Address) -> float:
+def resignation_delay(state: InstanceState, source: Address) -> float:
     """Return how long this backup waits after *source* has resigned: a better one goes first."""
-    if (better := _better_backup(r, source)) is None:
-        return r.resignation_skew
-    theirs = skew_time(r.spec.version, better.priority or LOWEST, r.known)
-    return max(r.resignation_skew, theirs + GIVE_WAY_DELAY)
+    if (better := _better_backup(state, source)) is None:
+        return state.resignation_skew
+    theirs = skew_time(state.spec.version, better.priority or LOWEST, state.advert_interval)
+    return max(state.resignation_skew, theirs + GIVE_WAY_DELAY)
 
 
-def _better_backup(r: InstanceState, resigned: Address) -> Condition | None:
-    if (standing := r.standing) is None:
+def _better_backup(state: InstanceState, resigned: Address) -> Condition | None:
+    if (standing := state.standing) is None:
         return None
     best = successor(peer for peer in standing.peers if peer.source != resigned)
-    return best if best is not None and outranks(best, _own(r, standing)) else None
+    if best is None or outranks(best, _own(state, standing)) is None:
+        return None
+    return best
 
 
-def _leads(r: InstanceState, source: Address) -> bool:
-    if (standing := r.standing) is None or (peer := _published(standing, source)) is None:
+def _leads(state: InstanceState, source: Address) -> bool:
+    if (standing := state.standing) is None or (peer := _published(standing, source)) is None:
         return False
-    return outranks(_own(r, standing), peer) is not None
+    return outranks(_own(state, standing), peer) is not None
 
 
-def _own(r: InstanceState, standing: Standing) -> Condition:
-    return replace(standing.own, master=r.state is State.MASTER)
+def _own(state: InstanceState, standing: Standing) -> Condition:
+    return replace(standing.own, master=state.current is State.MASTER)
 
 
 def _published(standing: Standing, source: Address) -> Condition | None:
     return next((peer for peer in standing.peers if peer.source == source), None)
 
 
-def _condition_of(r: InstanceState, standing: Standing, master: Claim) -> Condition:
+def _condition_of(state: InstanceState, standing: Standing, master: Claim) -> Condition:
     """Return what *master* has published, or else what its adverts show."""
     own = standing.own
     found = _published(standing, master.address) or Condition(reach=own.reach, proof=own.proof)
-    known, highest = r.usual
-    if not found.priority and known == master.address and master.priority < highest:
+    sender, highest = state.highest_priority
+    if not found.priority and sender == master.address and master.priority < highest:
         found = replace(found, impaired=True)
     return replace(found, master=True, able=True)

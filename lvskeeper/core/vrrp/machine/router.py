@@ -33,7 +33,7 @@ from lvskeeper.core.vrrp.tracking.priority import (
     Status,
     Track,
     TrackId,
-    Verdict,
+    TrackingResult,
     evaluate,
     in_group,
 )
@@ -94,14 +94,14 @@ class Router:
         made = Instance(
             spec,
             grouped=group is not None,
-            verdict=self._evaluate_tracks(spec, group),
+            tracking=self._evaluate_tracks(spec, group),
             faults=faults.get(spec.key, ()),
             joining=joined is not None and joined.state is State.MASTER,
         )
         self._instances[spec.key] = made
         return made
 
-    def _evaluate_tracks(self, spec: InstanceSpec, group: GroupSpec | None) -> Verdict:
+    def _evaluate_tracks(self, spec: InstanceSpec, group: GroupSpec | None) -> TrackingResult:
         self._tracks[spec.key] = _tracks(spec, group)
         return evaluate(spec.priority, self._tracks[spec.key], self._statuses)
 
@@ -147,8 +147,8 @@ class Router:
             if old and (group is None or group.name != old.spec.name):
                 effects += instance.on(ev.Healed(old.fault), now)
                 effects += instance.on(ev.Healed(old.impairment), now)
-            verdict = self._evaluate_tracks(spec, group)
-            changed = ev.Reconfigured(spec, verdict, grouped=group is not None)
+            tracking = self._evaluate_tracks(spec, group)
+            changed = ev.Reconfigured(spec, tracking, grouped=group is not None)
             effects += instance.on(changed, now)
         for key, spec in wanted.items():
             if key not in self._instances:
@@ -179,8 +179,8 @@ class Router:
             [checkpoint.spec for checkpoint in start.instances], groups, dict(start.statuses)
         )
         for checkpoint in start.instances:
-            verdict = made._instances[checkpoint.spec.key].verdict
-            made._instances[checkpoint.spec.key] = Instance.resume(checkpoint, verdict)
+            tracking = made._instances[checkpoint.spec.key].tracking
+            made._instances[checkpoint.spec.key] = Instance.resume(checkpoint, tracking)
         made._couple(_groups_by_member(groups))
         for group, state in start.groups:
             if group.name in made._groups:
@@ -279,8 +279,8 @@ class Router:
         effects: Effects = []
         for key, instance in self._instances.items():
             if any(own.id == track for own in self._tracks[key]):
-                verdict = evaluate(instance.spec.priority, self._tracks[key], self._statuses)
-                effects += self._on(key, ev.Judged(verdict), now)
+                tracking = evaluate(instance.spec.priority, self._tracks[key], self._statuses)
+                effects += self._on(key, ev.Judged(tracking), now)
         return effects
 
     def on(self, key: InstanceKey, event: ev.Event, now: float) -> Effects:

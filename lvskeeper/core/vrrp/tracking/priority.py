@@ -124,7 +124,7 @@ class PrioritySum:
 
 
 @final
-class Verdict(Struct, frozen=True):
+class TrackingResult(Struct, frozen=True):
     """The complete result of tracking for an instance."""
 
     priority: PrioritySum
@@ -146,7 +146,9 @@ class Verdict(Struct, frozen=True):
         return self.pending | self.undecided
 
 
-def evaluate(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Status]) -> Verdict:
+def evaluate(
+    base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Status]
+) -> TrackingResult:
     """Return the result of *tracks* for an instance with the configured priority *base*."""
     terms: list[Term] = []
     possible: list[Term] = []
@@ -168,12 +170,13 @@ def evaluate(base: int, tracks: Iterable[Track], statuses: Mapping[TrackId, Stat
             fault = Fault(_FAULTS[track.id.kind], track.id.name)
             (impairments if track.impairs else faults).add(fault)
         else:
-            terms += [Term(track.id, term)] * bool(term)
+            if term:
+                terms.append(Term(track.id, term))
             # The number in a file may be a preference, so only a negative term is a failure.
             best = 0 if track.id.kind is TrackKind.FILE else _term(track, Status(not track.reverse))
             if (loss := (best or 0) - term) > 0:
                 losses.append(Term(track.id, loss))
-    return Verdict(
+    return TrackingResult(
         PrioritySum(base, tuple(terms)), frozenset(faults), frozenset(pending),
         frozenset(impairments), frozenset(undecided),
         PrioritySum(base, (*terms, *possible)) if possible else None, tuple(losses),

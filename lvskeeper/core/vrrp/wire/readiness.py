@@ -86,7 +86,7 @@ def missing_services(own: Collection[str], name: str, theirs: Services) -> Itera
     """Yield what the peer *name* lacks of the virtual servers *own*, and its problem."""
     if theirs.numbers is not None:
         missing = sorted(service for service in own if number_of(service) not in theirs.numbers)
-        more = f" and {len(missing) - MAX_NAMED} more" * (len(missing) > MAX_NAMED)
+        more = f" and {len(missing) - MAX_NAMED} more" if len(missing) > MAX_NAMED else ""
         if missing:
             yield f"{name} does not serve {', '.join(missing[:MAX_NAMED])}{more}"
     elif theirs.checksum != Services.of(own).checksum and theirs.count <= len(own):

@@ -30,7 +30,7 @@ class Entry(NamedTuple):
 
 
 @final
-class Report(NamedTuple):
+class ServiceReport(NamedTuple):
     """A director's virtual servers; none if it may not take over."""
 
     sender: bytes
@@ -42,7 +42,7 @@ def number_of(name: str) -> int:
     return crc32(name.encode())
 
 
-def message_of(report: Report) -> PeerMessage:
+def message_of(report: ServiceReport) -> PeerMessage:
     """Return *report* as a message."""
     content = b"".join(
         _ENTRY.pack(entry.number, entry.served, _millis(entry.changed), _millis(entry.checked))
@@ -51,7 +51,7 @@ def message_of(report: Report) -> PeerMessage:
     return PeerMessage(SERVICE_REPORT, report.sender, content, len(report.entries))
 
 
-def report_in(message: PeerMessage) -> Report | None:
+def report_in(message: PeerMessage) -> ServiceReport | None:
     """Return the report in *message*; ``None`` if it has none."""
     if message.kind != SERVICE_REPORT or len(message.content) != message.entries * _ENTRY.size:
         return None
@@ -59,7 +59,7 @@ def report_in(message: PeerMessage) -> Report | None:
         Entry(number, served, changed / 1000, None if checked == _NEVER else checked / 1000)
         for number, served, changed, checked in _ENTRY.iter_unpack(message.content)
     )
-    return Report(message.sender, tuple(entries))
+    return ServiceReport(message.sender, tuple(entries))
 
 
 def _millis(age: float | None) -> int:

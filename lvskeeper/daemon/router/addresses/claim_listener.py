@@ -133,12 +133,12 @@ class ClaimListener(Component):
                 continue
             instance = self._instances.machines[runtime.key]
             last = LastAdvert(runtime.last_sent_at, instance.spec.interval)
-            verdict = self._claims.on_claim(
+            reaction = self._claims.on_claim(
                 place, claim.mac, now, None if instance.contention else last
             )
-            if verdict.announce:
+            if reaction.announce:
                 again.append(place)
-            if verdict.report:
+            if reaction.report:
                 address, mac = format_address(claim.address), claim.mac.hex(":")
                 event = vip_events.VipClaimed(runtime.name, address, key.device, mac)
                 self._unreported.setdefault(place, []).append(event)

@@ -138,12 +138,10 @@ class InterfaceMonitor(Component):
 
     def _save(self) -> None:
         """Store the instances, so that a later router can resign for this one."""
-        configs = (
-            replace(config, rules=replace(config.rules, checksum=self._checksums[config.spec.key]))
-            if config.spec.key in self._checksums
-            else config
-            for config in self._spec.instances
-        )
+        configs = []
+        for config in self._spec.instances:
+            checksum = self._checksums.get(config.spec.key, config.rules.checksum)
+            configs.append(replace(config, rules=replace(config.rules, checksum=checksum)))
         with contextlib.suppress(OSError):  # a full disk is reported for ``router.json``
             self._saved.save(configs)
 

@@ -304,7 +304,10 @@ class VipInstaller:
             if isinstance(change, DeleteAddress) and change not in refused:
                 self._links.forget(*change.held.name)
             elif (what := _added(change)) is not None:
-                (self._absent.add if change in refused else self._absent.discard)(what)
+                if change in refused:
+                    self._absent.add(what)
+                else:
+                    self._absent.discard(what)
         return Result(time.monotonic() - started, refusals)
 
     def _endangered(self, changes: Iterable[Change]) -> set[str]:

@@ -29,7 +29,9 @@ class LinkView(Struct, frozen=True):
     @property
     def word(self) -> str:
         """The name of the state that operators see."""
-        return "missing" if not self.present else "up" if self.well else "down"
+        if not self.present:
+            return "missing"
+        return "up" if self.well else "down"
 
 
 MISSING: Final = LinkView(present=False, well=False, flaps=0)

@@ -30,7 +30,7 @@ READINESS_CACHE_TIMEOUT: Final = 0.2
 
 
 @final
-class Inquiry(Component):
+class PeerQuestions(Component):
     """Passes on questions and answers, and fetches what this director serves for them."""
 
     def __init__(self, shared: Shared) -> None:

@@ -16,7 +16,7 @@ from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.requests import GetHandover, OrderHandover, Request, RequestError
 from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shared
-from lvskeeper.daemon.router.handover.inquiry import Inquiry
+from lvskeeper.daemon.router.handover.inquiry import PeerQuestions
 from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import OperatorError
@@ -73,7 +73,7 @@ class _Saved(Struct, frozen=True):
 class HandoverOrders(Component):
     """The orders of this director; the *inquiry* finds out whether a peer is ready."""
 
-    def __init__(self, shared: Shared, inquiry: Inquiry) -> None:
+    def __init__(self, shared: Shared, inquiry: PeerQuestions) -> None:
         super().__init__(shared)
         self._inquiry: Final = inquiry
         self._file: Final = KernelFile(shared.run_dir / FILE, _Saved)

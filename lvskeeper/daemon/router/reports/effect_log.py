@@ -7,7 +7,7 @@ from weakref import WeakKeyDictionary
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.machine import effects as fx
-from lvskeeper.core.vrrp.machine.instance_state import MAX_COMPLAINTS
+from lvskeeper.core.vrrp.machine.instance_state import MAX_REPORTED_PEERS
 from lvskeeper.core.vrrp.states import Cause, Fault, State, fault_names
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
@@ -56,12 +56,12 @@ class EffectLog(Component):
 
     def _on_lower(self, runtime: InstanceRuntime, source: Address, priority: int) -> Event | None:
         logged = self._lower_routers.setdefault(runtime.key, set())
-        if source in logged or len(logged) >= MAX_COMPLAINTS:
+        if source in logged or len(logged) >= MAX_REPORTED_PEERS:
             return None
         logged.add(source)
         peer, state = format_address(source), self._instances.state(runtime.key).value
-        if len(logged) == MAX_COMPLAINTS:
-            return events.VrrpLowerUntold(runtime.name, state, MAX_COMPLAINTS, peer)
+        if len(logged) == MAX_REPORTED_PEERS:
+            return events.VrrpLowerUntold(runtime.name, state, MAX_REPORTED_PEERS, peer)
         return events.VrrpLowerReceived(runtime.name, state, peer, priority)
 
     def event_of(  # noqa: C901, PLR0911, PLR0912 - one case an effect

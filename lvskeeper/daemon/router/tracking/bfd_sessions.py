@@ -81,7 +81,7 @@ class BfdSessions(Component):
     @override
     def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
         machine = self._instances.machines[key]
-        if machine.watched != NO_ADDRESS:
+        if machine.bfd_peer != NO_ADDRESS:
             is_trusted = machine.distrusts_bfd_until <= now
             view = replace(view, fast=is_trusted and key not in self._unwatched)
         if self._ended:
@@ -94,9 +94,9 @@ class BfdSessions(Component):
         """Find the backups that lack their session."""
         instances = self._instances.machines
         watched = {
-            key: instance.watched
+            key: instance.bfd_peer
             for key, instance in instances.items()
-            if instance.watched != NO_ADDRESS
+            if instance.bfd_peer != NO_ADDRESS
         }
         self._up &= {(key.interface, master) for key, master in watched.items()}
         self._missing = {
@@ -170,7 +170,7 @@ class BfdSessions(Component):
         lost = ev.MasterLost(master, at)
         with self._driver.turn() as now:
             for key, instance in self._instances.machines.items():
-                if instance.watched == master and key.interface == interface:
+                if instance.bfd_peer == master and key.interface == interface:
                     self._driver.event(key, lost, now)
 
 
@@ -190,8 +190,8 @@ def needed_sessions(
             continue
         device, below = source_device(instance.key), instance.key.interface
         masters[MasterAddress(device, source, fast.interval, fast.multiplier)] = None
-        if instance.watched != NO_ADDRESS:
+        if instance.bfd_peer != NO_ADDRESS:
             own = source if device == below else NO_ADDRESS
-            watch = MasterWatch(below, own, instance.watched, fast.interval, fast.multiplier)
+            watch = MasterWatch(below, own, instance.bfd_peer, fast.interval, fast.multiplier)
             watches[watch] = None
     return VrrpSessions(tuple(watches), tuple(masters))

@@ -15,7 +15,7 @@ from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.election import Election
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.machine.instance_state import farewell, offer_time
+from lvskeeper.core.vrrp.machine.instance_state import last_advert_priority, offer_time
 from lvskeeper.core.vrrp.machine.router import Apply, Effects, Faults
 from lvskeeper.core.vrrp.states import MUTE, Cause, Fault, FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
@@ -213,7 +213,7 @@ class VrrpDriver:
             if replaced.done():
                 # This kernel has answered the successor's announcements, which misleads switches
                 # about a virtual MAC. The last advert of a master that yields makes it repeat them.
-                self._send(key, farewell(replaced.result()))
+                self._send(key, last_advert_priority(replaced.result()))
         self.execute(self._election.review(now), now)
         self._running = False
         self.close()
@@ -498,7 +498,7 @@ class VrrpDriver:
             # Without these additions, the packets are exactly keepalived's.
             may_differ = self._heartbeats is not None or self._election.is_handed_over(key)
             if may_differ and self._instances.runtimes[key].config.vmac:
-                self._send(key, farewell(min(successors)))
+                self._send(key, last_advert_priority(min(successors)))
 
     def _confirm(self, installed: dict[InstanceKey, Fault | None], now: float) -> None:
         """Report to the state machines whether the kernel installed everything they requested."""

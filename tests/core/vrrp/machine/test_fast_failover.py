@@ -148,10 +148,10 @@ def test_a_new_setting_ends_the_pause() -> None:
     lose(vi, LAST_ADVERT + 0.5)
     vi.on_advert(advert(200), HIGH, LAST_ADVERT + 0.505)
     slower = spec(fast_failover=FastFailover(interval=0.1))
-    vi.on(ev.Reconfigured(slower, vi.verdict), LAST_ADVERT + 0.6)
+    vi.on(ev.Reconfigured(slower, vi.tracking), LAST_ADVERT + 0.6)
     lose(vi, LAST_ADVERT + 0.7)
     assert vi.deadline() == pytest.approx(LAST_ADVERT + 0.7 + 0.0609, abs=0.0001)
-    off = vi.on(ev.Reconfigured(spec(), vi.verdict), LAST_ADVERT + 0.71)
+    off = vi.on(ev.Reconfigured(spec(), vi.tracking), LAST_ADVERT + 0.71)
     assert fx.WatchMaster(KEY, NO_ADDRESS) in off
 
 

@@ -138,7 +138,7 @@ def test_an_instance_outside_the_group_goes_its_own_way() -> None:
 def test_a_status_reaches_those_that_track_it() -> None:
     made = router()
     assert made.on_status(SCRIPT, FAILED, 101.0)[0] == fx.PriorityChanged(
-        ALONE, State.BACKUP, 100, made.instances[ALONE].verdict.priority
+        ALONE, State.BACKUP, 100, made.instances[ALONE].tracking.priority
     )
     assert made.instances[ALONE].priority == 70
     assert made.on_status(SCRIPT, FAILED, 101.5) == []

@@ -15,7 +15,7 @@ from support.vrrp.machine_shorthand import (
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
-from lvskeeper.core.vrrp.machine.instance_state import MAX_COMPLAINTS
+from lvskeeper.core.vrrp.machine.instance_state import MAX_REPORTED_PEERS
 from lvskeeper.core.vrrp.spec import Start
 from lvskeeper.core.vrrp.states import Cause, Occasion, State
 from lvskeeper.core.vrrp.tracking.priority import Status, Track, TrackId, TrackKind, evaluate
@@ -291,10 +291,13 @@ def test_complaints_come_once_a_peer_until_the_next_transition() -> None:
 def test_forged_peers_without_number_are_complained_of_up_to_a_limit() -> None:
     vi = backup(spec(preempt_delay=2.5))
     vi.on_advert(advert(50), LOW, 101.0)
-    forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_COMPLAINTS)]
+    forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_REPORTED_PEERS)]
     emitted = [kinds(vi.on_advert(advert(50), source, 104.0)) for source in forged]
-    assert emitted[:MAX_COMPLAINTS] == [[fx.PreemptDelayEnded, fx.LowerDiscarded]] * MAX_COMPLAINTS
-    assert emitted[MAX_COMPLAINTS:] == [[]] * MAX_COMPLAINTS
+    assert (
+        emitted[:MAX_REPORTED_PEERS]
+        == [[fx.PreemptDelayEnded, fx.LowerDiscarded]] * MAX_REPORTED_PEERS
+    )
+    assert emitted[MAX_REPORTED_PEERS:] == [[]] * MAX_REPORTED_PEERS
 
 
 def test_of_two_owners_the_higher_address_stays_for_a_while() -> None:

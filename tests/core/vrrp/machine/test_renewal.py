@@ -10,12 +10,12 @@ from support.vrrp.machine_shorthand import HIGH, KEY, LOW, advert, master, spec
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.router import Router
-from lvskeeper.core.vrrp.tracking.priority import PrioritySum, Verdict
+from lvskeeper.core.vrrp.tracking.priority import PrioritySum, TrackingResult
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.units import NO_ADDRESS, Address
 
 ADVERTS = (advert(200), advert(200, interval=2.0), advert(150), advert(50), advert(0))
-VERDICTS = tuple(Verdict(PrioritySum(base)) for base in (100, 180, 220))
+VERDICTS = tuple(TrackingResult(PrioritySum(base)) for base in (100, 180, 220))
 
 steps = st.lists(
     st.tuples(
@@ -29,7 +29,7 @@ steps = st.lists(
 
 @given(steps, st.sampled_from([{}, {"preempt": False}, {"preempt_delay": 3.0}]))
 def test_repetitions_change_nothing_but_the_deadline(
-    steps: list[tuple[Advert | Verdict | None, Address, float]], more: dict[str, Any]
+    steps: list[tuple[Advert | TrackingResult | None, Address, float]], more: dict[str, Any]
 ) -> None:
     short, long = Router([spec(**more)]), Router([spec(**more)])
     now = 100.0
@@ -37,7 +37,7 @@ def test_repetitions_change_nothing_but_the_deadline(
     for what, source, pause in steps:
         now += pause
         assert short.on_timer(now) == long.on_timer(now)
-        if isinstance(what, Verdict):
+        if isinstance(what, TrackingResult):
             effects = [router.on(KEY, ev.Judged(what), now) for router in (short, long)]
         elif what is None:
             effects = [router.on(KEY, ev.LoopStalled(0.7), now) for router in (short, long)]

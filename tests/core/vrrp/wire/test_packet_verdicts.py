@@ -58,7 +58,7 @@ RULES = {
 
 
 @dataclass(frozen=True)
-class Verdict:
+class TrackingResult:
     """One packet, and what keepalived made of it."""
 
     case: str
@@ -67,7 +67,7 @@ class Verdict:
 
 
 @cache
-def verdicts(instance: str) -> tuple[Verdict, ...]:
+def verdicts(instance: str) -> tuple[TrackingResult, ...]:
     found = []
     for line in map(json.loads, VERDICTS.read_text().splitlines()):
         if line["instance"] == instance:
@@ -75,7 +75,7 @@ def verdicts(instance: str) -> tuple[Verdict, ...]:
             meanings = [PHRASES[phrase] for phrase in PHRASES if phrase in said]
             assert len(meanings) == bool(said), said
             packet = bytes.fromhex(line["hex"])
-            found.append(Verdict(line["case"], packet, meanings[0] if meanings else None))
+            found.append(TrackingResult(line["case"], packet, meanings[0] if meanings else None))
     return tuple(found)
 
 

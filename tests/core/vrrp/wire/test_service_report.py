@@ -13,7 +13,7 @@ from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage, seal, s
 from lvskeeper.core.vrrp.wire.service_report import (
     MAX_ENTRIES,
     Entry,
-    Report,
+    ServiceReport,
     message_of,
     report_in,
 )
@@ -24,14 +24,14 @@ SOURCE, WALL = parse_address("fe80::1"), 1_800_000_000.0
 PLAIN = Rules(3, 51, 1.0)
 PASSWORD = replace(PLAIN, auth=Authentication(AuthKind.PASS, b"secret"))
 KEYED = replace(PLAIN, hmac=HmacAuth((HmacKey(1, bytes(range(32))),), 1, 5.0))
-REPORT = Report(b"director", (Entry(7, True, 12.5, 0.25), Entry(8, False, 0.0, None)))
+REPORT = ServiceReport(b"director", (Entry(7, True, 12.5, 0.25), Entry(8, False, 0.0, None)))
 
 
-def encode(report: Report, rules: Rules, wall: float) -> bytes:
+def encode(report: ServiceReport, rules: Rules, wall: float) -> bytes:
     return seal(message_of(report), rules, wall)
 
 
-def decode(packet: Received, rules: Rules, wall: float) -> Report | None:
+def decode(packet: Received, rules: Rules, wall: float) -> ServiceReport | None:
     message = unseal(packet, rules, wall)
     return message and report_in(message)
 
@@ -59,7 +59,7 @@ def test_it_must_come_as_an_advert_of_the_instance_would() -> None:
 
 
 def test_the_longest_one_fits_into_any_ipv6_packet() -> None:
-    report = Report(b"director", (Entry(1, True, 1e9, -1.0),) * MAX_ENTRIES)
+    report = ServiceReport(b"director", (Entry(1, True, 1e9, -1.0),) * MAX_ENTRIES)
     assert 40 + len(encode(report, PLAIN, WALL)) <= 1280
 
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.machine import effects as fx
-from lvskeeper.core.vrrp.machine.instance_state import MAX_COMPLAINTS
+from lvskeeper.core.vrrp.machine.instance_state import MAX_REPORTED_PEERS
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
@@ -82,17 +82,17 @@ def test_a_signed_advert_counts_once_and_the_answer_continues_its_sequence() -> 
 async def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None:
     runtime = signer("192.0.2.1")
     log = EffectLog(Shared(print, print, Path("/run")))
-    forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_COMPLAINTS)]
+    forged = [parse_address(f"198.51.100.{last}") for last in range(2 * MAX_REPORTED_PEERS)]
 
     def report() -> list[Event | None]:
         received = (fx.LowerReceived(runtime.key, source, 50) for source in forged)
         return [log.event_of(runtime, effect, 1.0) for effect in received]
 
     reported = report()
-    kinds = [VrrpLowerReceived] * (MAX_COMPLAINTS - 1) + [VrrpLowerUntold]
-    assert [*map(type, reported[:MAX_COMPLAINTS])] == kinds
-    assert reported[MAX_COMPLAINTS:] == [None] * MAX_COMPLAINTS
-    assert len(log._lower_routers[runtime.key]) == MAX_COMPLAINTS
+    kinds = [VrrpLowerReceived] * (MAX_REPORTED_PEERS - 1) + [VrrpLowerUntold]
+    assert [*map(type, reported[:MAX_REPORTED_PEERS])] == kinds
+    assert reported[MAX_REPORTED_PEERS:] == [None] * MAX_REPORTED_PEERS
+    assert len(log._lower_routers[runtime.key]) == MAX_REPORTED_PEERS
 
     change = fx.StateChanged(runtime.key, State.MASTER, State.BACKUP, Cause.STALLED, 100)
     log.event_of(runtime, change, 1.0)
