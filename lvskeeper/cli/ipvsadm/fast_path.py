@@ -3,10 +3,11 @@
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.ipvs.codec.decode_rows import Row
 from lvskeeper.core.ipvs.fast_traffic import Tally
 from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.core.ipvsadm.request import Key
-from lvskeeper.core.ipvsadm.table import Row, Service
+from lvskeeper.core.ipvsadm.table import Service
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies
 
 Tallies: TypeAlias = dict[tuple[Key, Row | None], Tally]

@@ -11,17 +11,11 @@ from os import strerror
 from sys import byteorder
 from typing import Final, final
 
+from lvskeeper.core.ipvs.codec.decode_rows import Row, RowReader
 from lvskeeper.core.ipvs.codec.family import LOCAL_ADDRESS_COMMANDS, family_request, parse_family
 from lvskeeper.core.ipvsadm import encode
 from lvskeeper.core.ipvsadm.request import CommandLineError, Request
-from lvskeeper.core.ipvsadm.table import (
-    Row,
-    ServerReader,
-    Service,
-    read_daemon,
-    read_local_addresses,
-    read_service,
-)
+from lvskeeper.core.ipvsadm.table import Service, read_daemon, read_local_addresses, read_service
 from lvskeeper.kernel.netlink.channel import (
     KernelSocket,
     NetlinkChannel,
@@ -154,7 +148,7 @@ class Kernel:
         parts = self._channel.dump(request, sequence)
         return [read_service(*part, timeouts=self.fullnat) for part in parts]
 
-    def servers(self, service: Service, reader: ServerReader) -> list[Row]:
+    def servers(self, service: Service, reader: RowReader) -> list[Row]:
         """Return the real servers of *service*, as *reader* reads them."""
         return reader.rows(*self._of_service(encode.GET_DEST, service))
 

@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.cli.ipvsadm.changes import Changes
 from lvskeeper.cli.ipvsadm.kernel import Kernel
+from lvskeeper.core.ipvs.codec.decode_rows import FORWARD, Row, RowReader
 from lvskeeper.core.ipvsadm.request import FULLNAT, MASQ, SYNPROXY, Request
-from lvskeeper.core.ipvsadm.table import FORWARD, Row, ServerReader, Service
+from lvskeeper.core.ipvsadm.table import Service
 
 if TYPE_CHECKING:
     from lvskeeper.cli.ipvsadm.fast_path import FastTraffic
@@ -48,7 +49,7 @@ class ShownTable:
             for service in found
         ]
 
-    def servers(self, service: Service, reader: ServerReader) -> list[Row]:
+    def servers(self, service: Service, reader: RowReader) -> list[Row]:
         """Return the real servers of *service*, as *reader* reads them."""
         rows = self._kernel.servers(service, reader)
         if self._sort:

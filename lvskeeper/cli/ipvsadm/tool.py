@@ -11,6 +11,7 @@ from lvskeeper.cli.ipvsadm.changes import RUN_DIR, UNREADABLE, Changes
 from lvskeeper.cli.ipvsadm.kernel import BATCH, Kernel
 from lvskeeper.cli.ipvsadm.names import Resolver, numeric, plain_address
 from lvskeeper.cli.ipvsadm.table import ShownTable
+from lvskeeper.core.ipvs.codec.decode_rows import RowReader
 from lvskeeper.core.ipvsadm import connections, listing, rules
 from lvskeeper.core.ipvsadm.command_line import parse
 from lvskeeper.core.ipvsadm.description import Label
@@ -21,7 +22,6 @@ from lvskeeper.core.ipvsadm.option_rules import check_kernel
 from lvskeeper.core.ipvsadm.option_words import refuse
 from lvskeeper.core.ipvsadm.request import CommandLineError, OptionError, Request
 from lvskeeper.core.ipvsadm.restore import RestoreReader
-from lvskeeper.core.ipvsadm.table import ServerReader
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
 from lvskeeper.netlink import CodecError
@@ -183,7 +183,7 @@ class Tool:
         services = shown.services(request)
         write(listing.title(view, services))
         label, exact = self._label(request), "exact" in given
-        reader = ServerReader(view.wanted, counters=view.counters is not None)
+        reader = RowReader(view.wanted, counters=view.counters is not None)
         for service in services:
             rows = shown.servers(service, reader)
             write(listing.service_line(service, view, label, exact=exact))
@@ -198,7 +198,7 @@ class Tool:
         shown.add_fast_path(self._run_dir)
         services = shown.services(request)
         version, size = self._kernel.info()
-        reader = ServerReader(WANTED, counters=True)
+        reader = RowReader(WANTED, counters=True)
         texts = (
             service_text(service, shown.servers(service, reader), plain_address)
             for service in services
@@ -207,7 +207,7 @@ class Tool:
 
     def _save(self, request: Request) -> None:
         label, shown = self._label(request), self._table(request)
-        reader = ServerReader(rules.WANTED)
+        reader = RowReader(rules.WANTED)
         for service in shown.services(request):
             name = rules.service_name(service, label)
             local = [plain_address(address) for address, *_ in shown.local_addresses(service)]

@@ -14,8 +14,6 @@ from typing import Final, Generic, NamedTuple, TypeVar, final
 
 from msgspec import Struct
 
-from lvskeeper.core.ipvs.codec.decode_traffic import Traffic
-
 K = TypeVar("K", bound=Hashable)
 
 UPDATES: Final = 2
@@ -37,6 +35,17 @@ BARE_IPV4_REPLY: Final = 64
 """Bytes. A short answer with its four bare packets stays below :data:`BARE` on average."""
 UDP_SHARE: Final = 4
 """A UDP service expects replies if a server has sent one for this many packets."""
+
+
+@final
+class Traffic(NamedTuple):
+    """Totals of a real server since it was added to the kernel."""
+
+    connections: int = 0
+    packets_in: int = 0
+    packets_out: int = 0
+    bytes_in: int = 0
+    bytes_out: int = 0
 
 
 @final

@@ -4,19 +4,20 @@ from collections.abc import Callable, Sequence
 from json import dumps
 from typing import Any, Final, TypeAlias
 
-from lvskeeper.core.ipvsadm import table
+from lvskeeper.core.ipvs.codec import decode_rows
+from lvskeeper.core.ipvs.codec.decode_rows import Row
 from lvskeeper.core.ipvsadm.connections import Connection
 from lvskeeper.core.ipvsadm.description import flag_names, mask, protocol_name
 from lvskeeper.core.ipvsadm.listing import CHECKSUMS
 from lvskeeper.core.ipvsadm.request import INET, ONE_PACKET, PERSISTENT, TUNNEL, TUNNEL_TYPES
-from lvskeeper.core.ipvsadm.table import Row, Service
+from lvskeeper.core.ipvsadm.table import Service
 
 Text: TypeAlias = Callable[[bytes], str]
 """Returns the text of an address."""
 
 WANTED: Final = (
-    table.FORWARD, table.WEIGHT, table.TUNNEL_TYPE, table.TUNNEL_PORT, table.TUNNEL_FLAGS,
-    table.UPPER, table.LOWER, table.ACTIVE, table.INACTIVE, table.TEMPLATES,
+    decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.TUNNEL_TYPE, decode_rows.TUNNEL_PORT, decode_rows.TUNNEL_FLAGS,
+    decode_rows.UPPER, decode_rows.LOWER, decode_rows.ACTIVE, decode_rows.INACTIVE, decode_rows.TEMPLATES,
 )  # fmt: skip
 """Attributes of real servers that it shows."""
 

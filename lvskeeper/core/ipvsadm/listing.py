@@ -3,7 +3,8 @@
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
-from lvskeeper.core.ipvsadm import table
+from lvskeeper.core.ipvs.codec import decode_rows
+from lvskeeper.core.ipvs.codec.decode_rows import Row
 from lvskeeper.core.ipvsadm.description import Label, flag_names, mask, protocol_name
 from lvskeeper.core.ipvsadm.request import (
     GRE,
@@ -14,7 +15,7 @@ from lvskeeper.core.ipvsadm.request import (
     PERSISTENT,
     TUNNEL_TYPES,
 )
-from lvskeeper.core.ipvsadm.table import Counters, Row, Service
+from lvskeeper.core.ipvsadm.table import Counters, Service
 
 FORWARDS: Final = ("Masq", "Local", "Tunnel", "Route", "Bypass", "FullNat", "?", "?")
 """Forwarding methods by their number."""
@@ -32,7 +33,7 @@ class View(NamedTuple):
 
     title: str
     wanted: tuple[int, ...]
-    """Attributes of real servers, see :class:`~lvskeeper.core.ipvsadm.table.ServerReader`."""
+    """Attributes of real servers, see :class:`~lvskeeper.core.ipvs.codec.decode_rows.RowReader`."""
     counters: slice | None
     """Which counters it shows, if any."""
     server: Callable[[str, Row, bool], str]
@@ -177,7 +178,7 @@ def _tunnels(name: str, row: Row, _: bool) -> str:
 
 _PLAIN: Final = View(
     f"{_HEAD} Scheduler Flags\n{_SERVERS}           Forward Weight ActiveConn InActConn\n",
-    (table.FORWARD, table.WEIGHT, table.ACTIVE, table.INACTIVE),
+    (decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.ACTIVE, decode_rows.INACTIVE),
     None,
     _plain,
 )
@@ -197,7 +198,7 @@ _VIEWS: Final = {
     "thresholds": View(
         _NARROW.format(_HEAD, "Uthreshold", "Lthreshold", "ActiveConn", "InActConn")
         + f"{_SERVERS}\n",
-        (table.UPPER, table.LOWER, table.ACTIVE, table.INACTIVE),
+        (decode_rows.UPPER, decode_rows.LOWER, decode_rows.ACTIVE, decode_rows.INACTIVE),
         None,
         _thresholds,
     ),
@@ -206,7 +207,7 @@ _VIEWS: Final = {
             _HEAD, "Weight", "PersistConn", "ActiveConn", "InActConn"
         )
         + f"{_SERVERS}\n",
-        (table.WEIGHT, table.ACTIVE, table.INACTIVE, table.TEMPLATES),
+        (decode_rows.WEIGHT, decode_rows.ACTIVE, decode_rows.INACTIVE, decode_rows.TEMPLATES),
         None,
         _persistent,
     ),
@@ -214,8 +215,8 @@ _VIEWS: Final = {
         f"{_HEAD} Scheduler Flags\n"
         f"{_SERVERS}           Forward TunnelInfo    Weight ActiveConn InActConn\n",
         (
-            table.FORWARD, table.WEIGHT, table.TUNNEL_TYPE, table.TUNNEL_PORT, table.TUNNEL_FLAGS,
-            table.ACTIVE, table.INACTIVE,
+            decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.TUNNEL_TYPE, decode_rows.TUNNEL_PORT, decode_rows.TUNNEL_FLAGS,
+            decode_rows.ACTIVE, decode_rows.INACTIVE,
         ),
         None,
         _tunnels,

@@ -4,7 +4,8 @@ from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import Final
 
-from lvskeeper.core.ipvsadm import table
+from lvskeeper.core.ipvs.codec import decode_rows
+from lvskeeper.core.ipvs.codec.decode_rows import Row
 from lvskeeper.core.ipvsadm.description import Label, flag_names, mask
 from lvskeeper.core.ipvsadm.request import (
     FULLNAT,
@@ -20,11 +21,11 @@ from lvskeeper.core.ipvsadm.request import (
     TUNNEL_TYPES,
     UDP,
 )
-from lvskeeper.core.ipvsadm.table import Row, Service
+from lvskeeper.core.ipvsadm.table import Service
 
 WANTED: Final = (
-    table.FORWARD, table.WEIGHT, table.TUNNEL_TYPE, table.TUNNEL_PORT, table.TUNNEL_FLAGS,
-    table.UPPER, table.LOWER,
+    decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.TUNNEL_TYPE, decode_rows.TUNNEL_PORT, decode_rows.TUNNEL_FLAGS,
+    decode_rows.UPPER, decode_rows.LOWER,
 )  # fmt: skip
 """Attributes of real servers that rules need."""
 

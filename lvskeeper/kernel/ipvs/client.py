@@ -18,13 +18,13 @@ from lvskeeper.core.ipvs.codec.decode import (
     read_local_address,
 )
 from lvskeeper.core.ipvs.codec.decode_control import (
+    DestinationStatsReader,
     read_daemon,
     read_info,
     read_service_counters,
     read_timeouts,
 )
 from lvskeeper.core.ipvs.codec.decode_dump import DestinationReader
-from lvskeeper.core.ipvs.codec.decode_stats import DestinationStatsReader
 from lvskeeper.core.ipvs.codec.encode import DialectError, Encoder
 from lvskeeper.core.ipvs.codec.family import FamilyReply, family_request, parse_family
 from lvskeeper.core.ipvs.dialect import MAINLINE, TRAITS, Dialect, Traits, probe
@@ -310,10 +310,7 @@ class IpvsClient:
         return ((stats.key, stats.active + stats.inactive) for stats in self._dump_stats(key))
 
     def _dump_stats(self, key: ServiceKey) -> Iterator[DestinationStats]:
-        sequence = self._channel.sequence()
-        request = self._ready().dump_destinations(key, sequence)
-        found = self._dump_parts("destinations of", request, sequence, key)
-        return (self._stats.read(*part, key.family) for part in found)
+        return self._stats.read(self.dump_destinations(key), DUMP_SEQUENCE, key.family)
 
     def start_daemon(self, daemon: SyncDaemon) -> None:
         """Start a connection-synchronisation daemon."""

@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Iterator
 
 import pytest
-from msgspec.structs import astuple
 from support.ipvs_captures import CAPTURES, Recorded, everything, recorded
 from support.netlink_tree import format_message, parse_message
 
@@ -20,19 +19,18 @@ from lvskeeper.core.ipvs.codec.decode import (
     read_service_key,
 )
 from lvskeeper.core.ipvs.codec.decode_control import (
+    DestinationStatsReader,
     read_daemon,
-    read_destination_stats,
     read_info,
     read_service_counters,
     read_timeouts,
 )
 from lvskeeper.core.ipvs.codec.decode_dump import DestinationReader
-from lvskeeper.core.ipvs.codec.decode_stats import DestinationStatsReader
-from lvskeeper.core.ipvs.codec.decode_traffic import TrafficReader, read_name
+from lvskeeper.core.ipvs.codec.decode_rows import RowReader
 from lvskeeper.core.ipvs.codec.encode import ATTR_DEST, Command, Encoder
 from lvskeeper.core.ipvs.codec.family import GENL_ID_CTRL, FamilyReply, family_request, parse_family
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, Dialect, probe
-from lvskeeper.core.ipvs.kernel_info import SyncState
+from lvskeeper.core.ipvs.kernel_info import Counters, DestinationStats, SyncState
 from lvskeeper.core.ipvs.operation import (
     AddDest,
     AddLocal,
@@ -53,6 +51,10 @@ NAMES = pytest.mark.parametrize("name", list(CAPTURES))
 
 def whole(message: Recorded) -> tuple[bytes, int, int]:
     return message.data, 0, len(message.data)
+
+
+def sequence_of(data: bytes) -> int:
+    return netlink.HEADER.unpack_from(data)[3]
 
 
 def key_in(message: Recorded) -> ServiceKey:
@@ -225,43 +227,38 @@ def test_established_timeouts_are_the_third_forks() -> None:
 def test_every_answer_has_counters() -> None:
     for message in answers(Command.NEW_SERVICE):
         assert read_service_counters(*whole(message)).connections >= 0
+    reader = DestinationStatsReader()
     found = [
-        read_destination_stats(*whole(each), Family.INET) for each in answers(Command.NEW_DEST)
+        stats
+        for each in answers(Command.NEW_DEST)
+        for stats in reader.read([each.data], sequence_of(each.data), Family.INET)
     ]
     assert len(found) > 100
     assert {(each.active, each.inactive, each.persistent) for each in found} == {(0, 0, 0)}
-    reader = DestinationStatsReader()
-    for each, stats in zip(answers(Command.NEW_DEST), found, strict=True):
-        family = Family.of(stats.key.address)
-        assert reader.read(*whole(each), family) == stats
-    assert len(reader._forms) == len({len(each.data) for each in answers(Command.NEW_DEST)})
 
 
-def test_counters_are_read_in_one_step_as_they_are_one_by_one() -> None:
-    reader, traffic = DestinationStatsReader(), TrafficReader()
+def test_counters_are_read_as_they_were_written() -> None:
+    reader, with_totals = DestinationStatsReader(), RowReader((), totals=True)
     numbers = random.Random(1)
-    counted = 0
     for each in answers(Command.NEW_DEST) * 2:
         data, start, end = whole(each)
-        filled = bytearray(data)
+        filled, connections, counters = bytearray(data), [], []
         for kind, at, stop in walk(data, *nest(data, start, end, ATTR_DEST)):
             if kind in {7, 8, 9}:
                 filled[at:stop] = numbers.randbytes(stop - at)
-            elif kind in {10, 12}:
+                connections.append(int.from_bytes(filled[at:stop], "little"))
+            elif kind in {10, 12}:  # those of 64 bits come last, and win
+                counters = []
                 for _, first, last in walk(data, at, stop):
                     filled[first:last] = numbers.randbytes(last - first)
-        stats = reader.read(bytes(filled), start, end, Family.INET)
-        assert stats == read_destination_stats(bytes(filled), start, end, Family.INET)
-        done = netlink.message(NLMSG_DONE, 2, 1, bytes(4))
-        ((name, active, counters),) = traffic.read([bytes(filled) + done])
-        assert (read_name(name, Family.of(stats.key.address))[0], active) == (
-            stats.key,
-            stats.active,
-        )
-        assert traffic.traffic(counters) == astuple(stats.counters)[:5]
-        counted += stats.counters.bytes_out > 0
-    assert counted > 200
-    assert reader._forms
+                    counters.append(int.from_bytes(filled[first:last], "little"))
+        sequence = sequence_of(data)
+        dump = [bytes(filled) * 2 + netlink.message(NLMSG_DONE, 2, sequence, bytes(4))]
+        key = read_destination(data, start, end, Family.INET).key
+        stats = DestinationStats(key, *connections, Counters(*counters))
+        assert list(reader.read(dump, sequence, Family.INET)) == [stats, stats]
+        totals = [with_totals.unpack_totals(row[-1]) for row in with_totals.rows(dump, sequence)]
+        assert totals == [tuple(counters[:5])] * 2
 
 
 def test_the_rest_is_read() -> None:
@@ -342,10 +339,10 @@ def _read_ipvs(message: Recorded, data: bytes, start: int, end: int) -> None:
             read_service(data, start, end, message.traits)
             read_service_counters(data, start, end)
         case Command.NEW_DEST | Command.SET_DEST | Command.DEL_DEST:
-            read_destination_stats(data, start, end, Family.INET)
             number = int.from_bytes(data[start + 8 : start + 12], "little")
             DestinationReader(message.traits).read([data[start:end]], number, Family.INET)
-            DestinationStatsReader().read(data, start, end, Family.INET)
+            if not message.to_kernel:
+                list(DestinationStatsReader().read([data[start:end]], number, Family.INET))
         case Command.NEW_LADDR | Command.DEL_LADDR:
             read_local_address(data, start, end, Family.INET)
         case Command.NEW_DAEMON | Command.DEL_DAEMON:

@@ -4,8 +4,7 @@ from collections.abc import Iterable
 
 import pytest
 
-from lvskeeper.core.ipvs.codec.decode_traffic import Traffic
-from lvskeeper.core.ipvs.silence import VERDICT_TIMEOUT, SilenceDetector, Symptom
+from lvskeeper.core.ipvs.silence import VERDICT_TIMEOUT, SilenceDetector, Symptom, Traffic
 
 SYN, ACK, REQUEST, RESPONSE = 60, 52, 200, 1400
 NOTHING = Traffic()

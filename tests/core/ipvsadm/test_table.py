@@ -1,11 +1,7 @@
-"""Services and real servers in the kernel's dumps."""
-
-from struct import pack
-
-import pytest
+"""Services in the kernel's dumps."""
 
 from lvskeeper.core.ipvsadm.request import INET, TCP
-from lvskeeper.core.ipvsadm.table import _are_alike, read_service
+from lvskeeper.core.ipvsadm.table import read_service
 from lvskeeper.netlink import attribute, message
 
 
@@ -27,10 +23,3 @@ def test_services_of_the_same_length_may_have_other_attributes():
         assert found.scheduler == "rr"
         found = read_service(mark, 0, len(mark), timeouts=False)
         assert (found.fwmark, found.scheduler) == (7, "a-scheduler-with-a-long-name")
-
-
-@pytest.mark.parametrize("order", "<>")
-def test_messages_are_alike_only_if_they_have_the_same_length(order):
-    short, long = pack(f"{order}I12x", 16), pack(f"{order}I28x", 32)
-    assert _are_alike(short * 3, 16)
-    assert not _are_alike(short + long, 16)

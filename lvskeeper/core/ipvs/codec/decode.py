@@ -104,11 +104,6 @@ def header_word(kind: int, size: int) -> int:
     return unsigned(ATTRIBUTE.pack(size + 4, kind), 0, 4)
 
 
-def places_of(data: bytes, start: int, end: int) -> dict[int, tuple[int, int]]:
-    """Return where the value of each attribute begins and ends, by its kind."""
-    return {kind: (at, stop) for kind, at, stop in walk(data, start, end)}
-
-
 def nest(data: bytes, start: int, end: int, wanted: int) -> tuple[int, int]:
     """Return the range of the nested attribute *wanted* in the message at *start*."""
     for kind, first, last in walk(data, start + PAYLOAD, end):

@@ -5,15 +5,12 @@ take a datagram and the range of one message in it, and raise
 :class:`~lvskeeper.netlink.CodecError` for invalid data.
 """
 
-from lvskeeper.core.ipvs.codec.decode import (
-    address_in,
-    expect,
-    nest,
-    read_destination,
-    text,
-    unsigned,
-)
-from lvskeeper.core.ipvs.codec.encode import ATTR_DAEMON, ATTR_DEST, ATTR_SERVICE, Command
+from collections.abc import Iterable, Iterator
+from typing import Final, final
+
+from lvskeeper.core.ipvs.codec.decode import address_in, expect, nest, text, unsigned
+from lvskeeper.core.ipvs.codec.decode_rows import ACTIVE, INACTIVE, TEMPLATES, RowReader
+from lvskeeper.core.ipvs.codec.encode import ATTR_DAEMON, ATTR_SERVICE, Command
 from lvskeeper.core.ipvs.kernel_info import (
     Counters,
     DestinationStats,
@@ -22,9 +19,9 @@ from lvskeeper.core.ipvs.kernel_info import (
     SyncState,
     Timeouts,
 )
-from lvskeeper.core.ipvs.types import Family
+from lvskeeper.core.ipvs.types import DestKey, Family
 from lvskeeper.netlink import PAYLOAD, CodecError, walk
-from lvskeeper.units import NO_ADDRESS
+from lvskeeper.units import NO_ADDRESS, Address
 
 
 def read_info(data: bytes, start: int, end: int) -> Info:
@@ -81,16 +78,23 @@ def read_service_counters(data: bytes, start: int, end: int) -> Counters:
     return _counters(data, *nest(data, start, end, ATTR_SERVICE))
 
 
-def read_destination_stats(data: bytes, start: int, end: int, family: Family) -> DestinationStats:
-    """Return connections and counters of the destination in a GET_DEST reply."""
-    first, last = nest(data, start, end, ATTR_DEST)
-    connections = {7: 0, 8: 0, 9: 0}
-    for kind, at, stop in walk(data, first, last):
-        if kind in connections:
-            connections[kind] = unsigned(data, at, stop)
-    key = read_destination(data, start, end, family).key
-    counters = _counters(data, first, last)
-    return DestinationStats(key, connections[7], connections[8], connections[9], counters)
+@final
+class DestinationStatsReader:
+    """Turns the rows of GET_DEST dumps of one kernel into :class:`DestinationStats`."""
+
+    def __init__(self) -> None:
+        self._reader: Final = RowReader((ACTIVE, INACTIVE, TEMPLATES), counters=True)
+
+    def read(
+        self, datagrams: Iterable[bytes], sequence: int, family: Family
+    ) -> Iterator[DestinationStats]:
+        """Yield the destinations in the reply to request *sequence*; *family* is the service's."""
+        for data in datagrams:  # one at a time, so that the caller can pause in a long dump
+            for row in self._reader.rows((data,), sequence):
+                address, port, active, inactive, persistent, own_family = row[:6]
+                size = 4 if (own_family or family) == Family.INET else 16
+                key = DestKey(Address(address[:size]), int.from_bytes(port, "big"))
+                yield DestinationStats(key, active, inactive, persistent, Counters(*row[6:]))
 
 
 def _counters(data: bytes, start: int, end: int) -> Counters:

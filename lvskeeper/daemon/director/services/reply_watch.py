@@ -8,13 +8,15 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeAlias, final
 
-from lvskeeper.core.ipvs.codec.decode_traffic import Traffic, TrafficReader, read_name
-from lvskeeper.core.ipvs.silence import Found, SilenceDetector
+from lvskeeper.core.ipvs.codec.decode_rows import ACTIVE, FORWARD, RowReader
+from lvskeeper.core.ipvs.silence import Found, SilenceDetector, Traffic
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.kernel.ipvs.client import DUMP_SEQUENCE
 from lvskeeper.kernel.ipvs.proc import has_several_clients
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.units import Address
 
 INTERVAL: Final = 1.0
 """Seconds between two readings of a service's counters. The kernel updates them every 2 s, and two
@@ -28,6 +30,8 @@ must be noticed within 10 s.
 """
 
 _OUT: Final = Traffic._fields.index("packets_out")
+_METHOD_MASK: Final = 7
+"""``IP_VS_CONN_F_FWD_MASK``."""
 
 Server: TypeAlias = tuple[ServiceKey, DestKey]
 
@@ -39,8 +43,8 @@ class ReplyWatch:
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
         self._detector: SilenceDetector[tuple[ServiceKey, bytes]] = SilenceDetector()
-        """Identifies each real server by its raw name in the kernel's dump."""
-        self._reader = TrafficReader()
+        """Identifies each real server by the bytes of its address and port in the kernel's dump."""
+        self._reader = RowReader((FORWARD, ACTIVE), totals=True)
         self._names: dict[ServiceKey, str] = {}
         """The virtual server of each service whose replies pass here."""
         self._known: dict[ServiceKey, dict[bytes, bytes]] = {}
@@ -78,8 +82,12 @@ class ReplyWatch:
             return key not in self._names
         before, after = self._known.get(key, {}), {}
         streams, suspects = key.protocol is not Protocol.UDP, self._detector.suspects
-        traffic, replied = self._reader.traffic, False
-        for name, active, counters in self._reader.read(datagrams):
+        traffic, replied = self._reader.unpack_totals, False
+        rows = self._reader.rows(datagrams, DUMP_SEQUENCE)
+        for address, port, forward, active, _, counters in rows:
+            if forward & _METHOD_MASK not in TRANSLATING:
+                continue
+            name = address + port
             after[name] = counters
             known = before.get(name)
             if known == counters:
@@ -91,16 +99,15 @@ class ReplyWatch:
             if new[_OUT] > old[_OUT] and (active or not streams) and (key, name) not in suspects:
                 replied = True  # the usual case; the detector takes ten times as long
                 continue
-            if read_name(name, key.family)[1] in TRANSLATING:
-                replied |= self._detector.on_change(
-                    (key, name),
-                    Traffic(*old),
-                    Traffic(*new),
-                    started,
-                    active=active,
-                    streams=streams,
-                    ipv4=key.family is Family.INET,
-                )
+            replied |= self._detector.on_change(
+                (key, name),
+                Traffic(*old),
+                Traffic(*new),
+                started,
+                active=active,
+                streams=streams,
+                ipv4=key.family is Family.INET,
+            )
         if replied:
             self._replied[self._names[key]] = started
         self._known[key] = after
@@ -112,12 +119,12 @@ class ReplyWatch:
         """Decide which real servers leave clients without a reply, and report changes."""
         now = time.monotonic()
         for candidate in list(self._detector.candidates(now)):
-            server, _ = read_name(candidate[1], candidate[0].family)
+            server = _server_key(*candidate)
             several = await asyncio.to_thread(has_several_clients, server)
             self._detector.on_clients(candidate, several=several)
         before = self._silent
         self._silent = {
-            (key, read_name(name, key.family)[0]): found
+            (key, _server_key(key, name)): found
             for (key, name), found in self._detector.poll(now).items()
             if key in self._names
         }
@@ -161,6 +168,12 @@ class ReplyWatch:
             for key in virtual.keys
             if (found := self._silent.get((key, server.key_in(key))))
         }
+
+
+def _server_key(service: ServiceKey, name: bytes) -> DestKey:
+    """Return the real server of *service* whose address and port are in *name*."""
+    size = 4 if service.family is Family.INET else 16
+    return DestKey(Address(name[:size]), int.from_bytes(name[-2:], "big"))
 
 
 def _replies_here(virtual: VirtualServerSpec, spec: DirectorSpec) -> bool:
