@@ -74,13 +74,12 @@ class BlockReader(FindingCollector):
             key = keyword.key
             if key in values and not keyword.many and self.twice(directive, keyword):
                 continue
-            assert keyword.read is not None
             try:
-                read = keyword.read(words)
+                read = keyword.parse(words)
             except BadValueError as bad:
                 least = _least(keyword, words)
                 bad.harmless = bad.harmless or (keyword.bare and words[1].lower() in _MEANS_YES)
-                if not (left := self.left(directive, keyword.read, bad, least=least)):
+                if not (left := self.left(directive, keyword.parse, bad, least=least)):
                     continue
                 (read,) = left
             if keyword.many:
@@ -100,9 +99,8 @@ class BlockReader(FindingCollector):
         elif len(words) > 1 and words[1] in FALSE and not directive.source.is_yaml:
             self.ignored_word(directive)
             if self.lenient:
-                assert keyword.read is not None
                 self.cut[directive] = words[:1]
-                values[key] = keyword.read(words[:1])
+                values[key] = keyword.parse(words[:1])
 
     def fits(self, directive: Directive, keyword: Keyword, block: str) -> bool:
         """Return whether a directive has the form of its keyword; report it if not."""
@@ -140,7 +138,7 @@ class BlockReader(FindingCollector):
         """Read the value, entries or block of a keyword without effect."""
         if keyword.read is not None:
             try:
-                keyword.read(directive.words)
+                keyword.parse(directive.words)
             except BadValueError as bad:
                 self.bad(directive, bad)
         if keyword.entries is not None:
@@ -177,11 +175,10 @@ class BlockReader(FindingCollector):
 
     def head(self, directive: Directive, keyword: Keyword) -> dict[str, object] | None:
         """Read the values on the first line of a block."""
-        assert keyword.read is not None
         try:
-            read = keyword.read(directive.words)
+            read = keyword.parse(directive.words)
         except BadValueError as bad:
-            left = self.left(directive, keyword.read, bad, least=len(directive.words))
+            left = self.left(directive, keyword.parse, bad, least=len(directive.words))
             if not left:
                 return None
             (read,) = left

@@ -5,9 +5,10 @@ from collections.abc import Sequence
 from lvskeeper.config.diagnostics.codes import find_code, suggest_codes
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, Severity
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed
+from lvskeeper.config.values.value_type import Kind, open_ended, typed
 
 
+@open_ended
 @typed(Kind.WORDS)
 def codes_off(words: Sequence[str]) -> tuple[str, ...]:
     """Return the codes of ``warnings_off CODE ...``."""

@@ -10,7 +10,7 @@ from lvskeeper.config.values import readers
 from lvskeeper.config.values.access import to_networks
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed
+from lvskeeper.config.values.value_type import Kind, open_ended, typed
 from lvskeeper.config.values.vrrp import file_path
 from lvskeeper.units import Address, format_address
 
@@ -48,6 +48,7 @@ def web_listen(words: Sequence[str]) -> tuple[str, int]:
     return address, port
 
 
+@open_ended
 @typed(Kind.WORDS)
 def web_allow(words: Sequence[str]) -> tuple[str, ...]:
     """Read ``web_allow NETWORK...``."""

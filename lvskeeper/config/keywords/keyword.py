@@ -1,5 +1,6 @@
 """A keyword of the configuration language, and functions to define keywords in a table."""
 
+from collections.abc import Sequence
 from enum import Enum
 from typing import Final, final
 
@@ -7,7 +8,8 @@ from msgspec import Struct
 from msgspec.structs import force_setattr, replace
 
 from lvskeeper.config.values import readers
-from lvskeeper.config.values.value_type import ValueType, type_of
+from lvskeeper.config.values.value_error import BadValueError
+from lvskeeper.config.values.value_type import ValueType, is_open_ended, type_of
 
 OWN: Final = "L"
 """The origin of lvskeeper's own keywords; :mod:`.origin` has the list of keepalived's."""
@@ -32,9 +34,11 @@ class Keyword(Struct, frozen=True):
     args: str
     doc: str
     read: readers.Reader | None = None
+    """Reader of its value; call it through :meth:`parse`."""
     min_words: int = 1
     """Minimum number of words, including the keyword."""
     max_words: int = 2
+    """Maximum number of words; further words get a warning."""
     default: str = ""
     key: str = ""
     """Field of the model; default: the name of the keyword."""
@@ -70,6 +74,18 @@ class Keyword(Struct, frozen=True):
         """The type of its value, its entries, or the first line of its block."""
         reader = self.entries or self.read
         return type_of(reader) if reader else None
+
+    def parse(self, words: Sequence[str]) -> object:
+        """Return the value of a line; the reader gets only a number of words that it expects.
+
+        Raises :class:`BadValueError`.
+        """
+        assert self.read is not None
+        if len(words) < self.min_words:
+            raise BadValueError(len(words) - 1, f"a value is missing: {self.name} {self.args}")
+        if len(words) > self.max_words and not is_open_ended(self.read):
+            words = words[: self.max_words]
+        return self.read(words)
 
 
 def noted(keyword: Keyword, reason: str) -> Keyword:

@@ -211,9 +211,8 @@ def _choices(keyword: Keyword, kind: ValueType) -> list[Json]:
 
 
 def _reads(keyword: Keyword, word: str) -> bool:
-    assert keyword.read is not None
     try:
-        keyword.read([keyword.name, word])
+        keyword.parse([keyword.name, word])
     except BadValueError:
         return False
     return True

@@ -119,12 +119,10 @@ def _reading(value: str, words: Sequence[Word]) -> Reading:
 
 def _is_valid(keyword: str, words: Sequence[Token]) -> bool:
     """Return whether *keyword* accepts *words*, and uses all of them."""
-    read = COMMANDS[keyword].read
-    assert read is not None
     if len(words) > 3 or any(token.kind is Kind.UNCLOSED for token in words):
         return False
     try:
-        read([keyword, *(token.text for token in words)])
+        COMMANDS[keyword].parse([keyword, *(token.text for token in words)])
     except BadValueError as bad:
         return bad.usable
     return True

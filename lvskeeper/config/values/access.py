@@ -7,7 +7,7 @@ from typing import Final
 from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import range_ends, to_address, to_int
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed
+from lvskeeper.config.values.value_type import Kind, open_ended, typed
 from lvskeeper.config.values.vrrp import file_path
 from lvskeeper.core.access.spec import Network
 from lvskeeper.units import Address, format_address
@@ -100,6 +100,7 @@ def group_entry(words: Sequence[str]) -> list[Network]:
     return to_networks(first)
 
 
+@open_ended
 @typed(Kind.WORDS)
 def clients(words: Sequence[str]) -> str:
     """Read ``file PATH``, or groups and networks; return the name of the list."""

@@ -9,7 +9,7 @@ from lvskeeper.config.values.command_line import unescape, unescape_bytes
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.readers import choice, integer, seconds, signed, text
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed
+from lvskeeper.config.values.value_type import Kind, open_ended, typed
 from lvskeeper.core.health.dns import TYPES, encode_name
 from lvskeeper.core.health.regex_options import OPTIONS
 
@@ -80,6 +80,7 @@ def user_agent(words: Sequence[str]) -> str:
 _option = choice(*OPTIONS)
 
 
+@open_ended
 @typed(Kind.WORDS)
 def regex_options(words: Sequence[str]) -> tuple[str, ...]:
     """Read the names of PCRE2 options."""
@@ -91,12 +92,14 @@ def regex_options(words: Sequence[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(words[1:]))
 
 
+@open_ended
 @typed(Kind.WORDS)
 def payload(words: Sequence[str]) -> str:
     """Read pairs of hexadecimal digits."""
     return _digits(words, _PAYLOAD, "Write pairs of hexadecimal digits, for example 0d0a.")
 
 
+@open_ended
 @typed(Kind.WORDS)
 def reply(words: Sequence[str]) -> str:
     """Read pairs of hexadecimal digits, with ``x`` for any digit; may be empty."""
@@ -151,6 +154,7 @@ def dns_name(words: Sequence[str]) -> str:
     return word
 
 
+@open_ended
 @typed(Kind.WORDS)
 def dns_answer(words: Sequence[str]) -> tuple[str, ...]:
     """Read the required values of DNS records; may be empty."""

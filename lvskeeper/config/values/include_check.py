@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed
+from lvskeeper.config.values.value_type import Kind, open_ended, typed
 
 CHECKS: Final = ("read", "match", "wildcard_match", "brace_match")
 """Checks for a plain ``include``; the first two are always on."""
@@ -27,6 +27,7 @@ def checks_of(words: Sequence[str], before: frozenset[str] = frozenset()) -> fro
     return found
 
 
+@open_ended
 @typed(Kind.WORDS)
 def include_check(words: Sequence[str]) -> tuple[str, ...]:
     """Read ``include_check``; it has already been applied while reading the file."""

@@ -1,7 +1,10 @@
 """Readers, which convert the words of a directive to a value.
 
-A reader gets all words with the keyword first. The keyword table guarantees the number of words.
-Raises :class:`BadValueError` with the index of the invalid word.
+A reader gets the words with the keyword first. ``Keyword.parse`` guarantees that their number is
+from ``min_words`` to ``max_words``. Only an ``@open_ended`` reader and the reader of a block's
+entries must accept any number.
+
+A reader raises :class:`BadValueError` with the index of the invalid word.
 """
 
 import re
@@ -24,7 +27,7 @@ from lvskeeper.config.values.numbers import (
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.shell_syntax import OPERATORS, find_shell_syntax, with_shell
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed, whole
+from lvskeeper.config.values.value_type import Kind, open_ended, typed, whole
 from lvskeeper.core.ipvs.types import SCHEDULERS
 from lvskeeper.units import CONTROL, Address
 
@@ -280,6 +283,7 @@ def on_server_down(words: Sequence[str]) -> float | str:
 def flag_or_rate(high: int) -> Reader:
     """Return a reader of ``keyword [yes|no]`` or ``keyword above N/s``."""
 
+    @open_ended
     @typed(Kind.FLAG)
     def read(words: Sequence[str]) -> bool | dict[str, int]:
         hint = f"Write for example `{words[0]} above 1000/s`."
@@ -364,6 +368,7 @@ def persistence_timeout(words: Sequence[str]) -> int:
     return to_whole_seconds(words[1], 1, 1, 2_678_400)
 
 
+@open_ended
 @typed(Kind.WORDS)
 def timeouts(words: Sequence[str]) -> dict[str, int]:
     """Read ``lvs_timeouts [tcp N] [tcpfin N] [udp N]``."""
@@ -401,6 +406,7 @@ _method: Final = choice(
 )
 
 
+@open_ended
 @typed(Kind.WORDS)
 def forwarding(words: Sequence[str]) -> dict[str, object]:
     """Read ``NAT|DR|FNAT`` or ``TUN [type ipip|gue|gre] [port N] [nocsum|csum|remcsum]``."""
@@ -449,6 +455,7 @@ def _check_tunnel(values: dict[str, object]) -> None:
         )
 
 
+@open_ended
 @typed(Kind.WORDS)
 def status_codes(words: Sequence[str]) -> tuple[tuple[int, int], ...]:
     """Read ``status_code N[-M] ...``."""
@@ -527,6 +534,7 @@ def reject_operator(words: Sequence[str]) -> None:
         raise BadValueError(2, message, with_shell(" ".join(words[1:])))
 
 
+@open_ended
 @typed(Kind.COMMAND)
 def command(words: Sequence[str]) -> dict[str, object]:
     """Read ``keyword "CMD ARGS" [USER [GROUP]]``."""

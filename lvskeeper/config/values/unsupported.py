@@ -8,7 +8,7 @@ from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_int
 from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, type_of, typed
+from lvskeeper.config.values.value_type import Kind, open_ended, type_of, typed
 from lvskeeper.keepalived_rules import to_umask
 
 _BITS: Final = {
@@ -19,6 +19,7 @@ _BITS: Final = {
 _RANGE: Final = pattern(r"[0-9a-fA-F.:]+(?:-[0-9a-fA-F.:]+)?")
 
 
+@open_ended
 @typed(Kind.WORDS)
 def buffer_policy(words: Sequence[str]) -> str | int:
     """Read ``vrrp_rx_bufs_policy MTU|ADVERT|N``."""
@@ -27,6 +28,7 @@ def buffer_policy(words: Sequence[str]) -> str | int:
     return to_int(words[1], 1, 0, 2**32 - 1, "MTU, ADVERT or a number of bytes")
 
 
+@open_ended
 @typed(Kind.WORDS)
 def umask(words: Sequence[str]) -> int:
     """Read a mask as a number, or as the names of its bits."""
@@ -83,6 +85,7 @@ def name(words: Sequence[str]) -> str:
     return readers.text(words) if len(words) > 1 else ""
 
 
+@open_ended
 @typed(Kind.WORDS)
 def names(words: Sequence[str]) -> tuple[str, ...]:
     """Read one or more names."""

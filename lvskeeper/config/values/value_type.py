@@ -1,12 +1,9 @@
-"""Types of values, for the schema, the documentation and shell completion.
-
-The readers do not use them.
-"""
+"""Types of values, for the schema, the documentation and shell completion."""
 
 from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Final, TypeAlias, TypeVar, final
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 from msgspec import Struct
 
@@ -45,6 +42,7 @@ class ValueType(Struct, frozen=True):
 
 _TYPES: Final[WeakKeyDictionary[Reader, ValueType]] = WeakKeyDictionary()
 """Weak keys, because some readers create a temporary reader for a single line."""
+_OPEN_ENDED: Final[WeakSet[Reader]] = WeakSet()
 
 
 def typed(
@@ -68,6 +66,17 @@ def typed(
 def whole(low: int, high: int, unit: str = "", choices: Sequence[str] = ()) -> Callable[[_R], _R]:
     """Return a decorator that registers whole numbers from *low* to *high* as the type."""
     return typed(Kind.INTEGER, low=low, high=high, choices=choices, unit=unit)
+
+
+def open_ended(reader: _R) -> _R:
+    """Mark a reader of a list or of options, which also gets the words beyond the maximum."""
+    _OPEN_ENDED.add(reader)
+    return reader
+
+
+def is_open_ended(reader: Reader) -> bool:
+    """Return whether *reader* is marked with :func:`open_ended`."""
+    return reader in _OPEN_ENDED
 
 
 def type_of(reader: Reader) -> ValueType:

@@ -12,7 +12,7 @@ from lvskeeper.config.model.config import service_name
 from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_address, to_int, to_port, to_whole_seconds
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed, whole
+from lvskeeper.config.values.value_type import Kind, open_ended, typed, whole
 from lvskeeper.core.vrrp.machine.timers import DEFAULT_PRIORITY
 
 MAX_WEIGHT: Final = 253
@@ -78,6 +78,7 @@ def signed(low: int, high: int) -> readers.Reader:
 def weight(high: int) -> readers.Reader:
     """Return a reader of ``weight N|impaired [reverse]`` with N from -*high* to *high*."""
 
+    @open_ended
     @typed(Kind.WORDS)
     def read(words: Sequence[str]) -> dict[str, object]:
         try:
@@ -371,6 +372,7 @@ def dynamic(words: Sequence[str]) -> bool:
     return words[1:2] == ["allow_if_changes"] or readers.flag(words)
 
 
+@open_ended
 @typed(Kind.WORDS)
 def cpus(words: Sequence[str]) -> tuple[int, ...]:
     """Read CPU numbers."""
@@ -424,6 +426,7 @@ def mail_addresses(words: Sequence[str]) -> list[str]:
     return [*found, *name]
 
 
+@open_ended
 @typed(Kind.TEXT)
 def mail_address(words: Sequence[str]) -> str:
     """Read one mail address with an optional name before it."""
@@ -436,6 +439,7 @@ def _mail(word: str, index: int) -> str:
     return word
 
 
+@open_ended
 @typed(Kind.COMMAND)
 def script(words: Sequence[str]) -> dict[str, object]:
     """Read ``script "CMD ARGS"``; the keyword ``user`` sets its user."""
@@ -446,6 +450,7 @@ def script(words: Sequence[str]) -> dict[str, object]:
     return readers.command(words)
 
 
+@open_ended
 @typed(Kind.WORDS)
 def process(words: Sequence[str]) -> dict[str, object]:
     """Read ``process PATH [ARGUMENT ...]``."""
@@ -458,6 +463,7 @@ def argument_match(words: Sequence[str]) -> str:
     return str(readers.choice("initial", "partial")(words)) if len(words) > 1 else "exact"
 
 
+@open_ended
 @typed(Kind.WORDS)
 def init_file(words: Sequence[str]) -> dict[str, object]:
     """Read ``init_file [N] [overwrite]``."""

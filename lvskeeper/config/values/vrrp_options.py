@@ -7,7 +7,7 @@ from typing import Final
 from lvskeeper.config.values import readers
 from lvskeeper.config.values.numbers import to_address, to_int
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.config.values.value_type import Kind, typed
+from lvskeeper.config.values.value_type import Kind, open_ended, typed
 from lvskeeper.config.values.vrrp import UNFILLED, device, multicast, to_device, to_name
 
 _MAC: Final = r"\A[0-9a-fA-F]{1,2}(?::[0-9a-fA-F]{1,2}){5}\Z"
@@ -50,6 +50,7 @@ def sync_daemon(words: Sequence[str]) -> dict[str, object]:
     return {**values, **_options(words, start, _SYNC, f"Write `{form}`.")}
 
 
+@open_ended
 @typed(Kind.WORDS)
 def vmac(words: Sequence[str]) -> dict[str, object]:
     """Read ``use_vmac [[name] DEVICE] [MAC] [netlink_notify_msg]``."""
@@ -67,6 +68,7 @@ def vmac(words: Sequence[str]) -> dict[str, object]:
     return values
 
 
+@open_ended
 @typed(Kind.WORDS)
 def ipvlan(words: Sequence[str]) -> dict[str, object]:
     """Read ``use_ipvlan [bridge|private|vepa] [[name] DEVICE] [ADDRESS[/LENGTH]]``."""

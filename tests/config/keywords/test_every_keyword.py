@@ -12,6 +12,7 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, Severity
 from lvskeeper.config.keywords.keyword import Keyword, Status
 from lvskeeper.config.keywords.table import BLOCKS, ENTRY_BLOCKS, SAME
 from lvskeeper.config.load import load
+from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.probes.pcre import compiled
 
 FORM = {
@@ -107,6 +108,48 @@ def test_good_values_are_accepted_and_bad_values_are_reported(block: str) -> Non
                     wrong = [one for one in found if _is_reported(one)]
                     assert len(wrong) == 1, (line, found)
                     assert "%" not in wrong[0].message
+
+
+@pytest.mark.parametrize("block", [name for name in BLOCKS if name not in SAME])
+def test_no_number_of_words_crashes_a_reader(block: str) -> None:
+    for keyword in BLOCKS[block].values():
+        values, entries = line_examples(block, keyword), entry_examples(block, keyword)
+        head = f"{keyword.name} {values.good[0]}" if values else keyword.name
+        for value in other_lengths(values.good if values else ()):
+            diagnose(block, f"{keyword.name} {value}" + (" {\n}" if keyword.block else ""))
+        for entry in other_lengths(entries.good if entries else ()):
+            diagnose(block, f"{head} {{\n{entry}\n}}")
+
+
+def other_lengths(values: tuple[str, ...]) -> Iterator[str]:
+    """Yield the longest value with surplus words, and cut short by the comment of another tool."""
+    if values:
+        words = max((value.split() for value in values), key=len)
+        yield " ".join([*words, *["x"] * 9])
+        yield from (" ".join([*words[:count], "//x"]) for count in range(1, len(words)))
+
+
+@pytest.mark.parametrize(
+    ("line", "codes"),
+    [
+        ("pair a b", []),
+        ("pair a b c d", [Code.EXTRA]),
+        ("pair a", [Code.NO_VALUE]),
+        ("pair a //b", [Code.BAD_VALUE]),
+    ],
+)
+def test_a_reader_gets_only_the_number_of_words_that_its_keyword_states(
+    monkeypatch: pytest.MonkeyPatch, line: str, codes: list[Code]
+) -> None:
+    def read(words: list[str]) -> str:
+        _, first, second = words
+        if not second.isalpha():
+            raise BadValueError(2, "not a name")
+        return first + second
+
+    keyword = Keyword("pair", "A B", "Two names.", read, min_words=3, max_words=3, key="router_id")
+    monkeypatch.setitem(BLOCKS["global_defs"], "pair", keyword)
+    assert [one.code for one in diagnose("global_defs", line)] == codes
 
 
 def test_what_is_in_a_refused_block_is_refused_with_it() -> None:
