@@ -1,23 +1,23 @@
 """Hide passwords, keys and command arguments in diagnostics.
 
 A diagnostic shows its line, and reports end up in logs that many users can read. The parser may not
-have understood the line, so only its text decides: the text after the name of a secret, or a
-similar name, is hidden. Each character becomes a star, so that the caret stays in its place.
+have understood the line, so only its text decides: the text after a keyword with ``secret``, or
+after a similar name, is hidden. Each character becomes a star, so that the caret keeps its place.
 """
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from difflib import get_close_matches
-from enum import Enum
 from functools import cache, lru_cache
-from typing import Final, TypeAlias, final
+from typing import Final, TypeAlias
 
 from msgspec.structs import replace
 
 from lvskeeper.config.builder.habits import QUOTES
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic
 from lvskeeper.config.diagnostics.source import Expansion, Source
-from lvskeeper.config.keywords.table import BLOCKS, COMMANDS
+from lvskeeper.config.keywords.keyword import Secret
+from lvskeeper.config.keywords.table import BLOCKS
 
 _SUSPICIOUS: Final = r"pass|secret|token|hmac|pwd|pw\b"
 """Part of an unknown name whose value is hidden."""
@@ -33,8 +33,6 @@ _YAML_KEY: Final = re.compile(r"""[^#:]*?([A-Za-z_][\w-]*)\W*:(?:[\s"']|$)""")
 """A line with a key anywhere."""
 _HEADS: Final = frozenset({"address", "port", "name", "fwmark", "group", "check"})
 """Keys of YAML that are no keywords."""
-_BLOCKS: Final = frozenset({"authentication", "auth_hmac"})
-"""Blocks that contain mostly secrets."""
 _BRACE: Final = re.compile(r"(?:(?<![\w-])([\w-]+)\s*)?\{|\}")
 _KEY: Final = re.compile(r"/\S*\s*$|\d{1,3}\s+(?:file:\S*\s*$)?")
 """The path of a key file, or the number before a key."""
@@ -70,15 +68,6 @@ MIN_WORD: Final = 5
 """Minimum length of a word to hide outside quotes, where messages have words of their own."""
 MAX_FOLDED: Final = 50
 """Highest number of lines of a block or YAML value that are examined."""
-
-
-@final
-class _Secret(Enum):
-    """The part after a keyword that is secret."""
-
-    VALUE = "everything"
-    KEY = "everything behind the number of the key"
-    ARGUMENTS = "the arguments of the program"
 
 
 _Hidden: TypeAlias = dict[tuple[int, int, str], tuple[str, set[str]]]
@@ -177,7 +166,7 @@ def _keywords() -> frozenset[str]:
 def _hide(line: str, source: Source, index: int) -> tuple[str, set[str]]:
     """Return *line* with its secret replaced by stars, and the words of the secret."""
     start, end, kind = _find(line, source, index)
-    secret, plain = line[start:end], _ARGUMENT if kind is _Secret.ARGUMENTS else _OPERATOR
+    secret, plain = line[start:end], _ARGUMENT if kind is Secret.ARGUMENTS else _OPERATOR
     shown, words, last = line[:start], set[str](), 0
     for match in (*plain.finditer(secret), None):
         hidden = secret[last : match.start() if match else None]
@@ -189,25 +178,25 @@ def _hide(line: str, source: Source, index: int) -> tuple[str, set[str]]:
     return shown + line[end:], words - {""}
 
 
-def _find(line: str, source: Source, index: int) -> tuple[int, int, _Secret]:
+def _find(line: str, source: Source, index: int) -> tuple[int, int, Secret]:
     """Return the start and end of the secret in a line; they are equal if there is none.
 
     The third value says whether the secret consists only of command arguments.
     """
     if _goes_on(line, source, index):
-        return 0, len(line), _Secret.VALUE
+        return 0, len(line), Secret.VALUE
     found = [position for position in _places(line, source) if position[0] < position[1]]
     if not found:
-        return 0, 0, _Secret.VALUE
+        return 0, 0, Secret.VALUE
     starts, ends, kinds = zip(*found, strict=True)
-    only = set(kinds) == {_Secret.ARGUMENTS}
-    return min(starts), max(ends), _Secret.ARGUMENTS if only else _Secret.VALUE
+    only = set(kinds) == {Secret.ARGUMENTS}
+    return min(starts), max(ends), Secret.ARGUMENTS if only else Secret.VALUE
 
 
-def _places(line: str, source: Source) -> Iterator[tuple[int, int, _Secret]]:
+def _places(line: str, source: Source) -> Iterator[tuple[int, int, Secret]]:
     for match in _DEFINITION.finditer(line):
         if match[2] and _is_secret(match[1].strip(), source):
-            yield match.end(), len(line), _Secret.VALUE
+            yield match.end(), len(line), Secret.VALUE
     until = 0
     """The end of the last command."""
     for match in _WORD.finditer(line):
@@ -215,7 +204,7 @@ def _places(line: str, source: Source) -> Iterator[tuple[int, int, _Secret]]:
         start = match.end("gap")
         if opened := _TEMPLATE.search(line, max(0, start - 4), start):
             start = opened.start()
-        if kind is _Secret.ARGUMENTS and (end := _open_command(line, start)):
+        if kind is Secret.ARGUMENTS and (end := _open_command(line, start)):
             until = end
         elif kind is not None:
             extent = _extent(kind, line, start, yaml=source.is_yaml)
@@ -225,7 +214,7 @@ def _places(line: str, source: Source) -> Iterator[tuple[int, int, _Secret]]:
         start = match.start()
         if start < until or (until := _open_command(line, start)):
             continue
-        yield *_extent(_Secret.ARGUMENTS, line, start, yaml=source.is_yaml), _Secret.ARGUMENTS
+        yield *_extent(Secret.ARGUMENTS, line, start, yaml=source.is_yaml), Secret.ARGUMENTS
 
 
 def _open_command(line: str, start: int) -> int:
@@ -238,12 +227,12 @@ def _open_command(line: str, start: int) -> int:
     return end if all(map(_OPEN.match, re.split(r"[;|&]+", command))) else 0
 
 
-def _extent(kind: _Secret, line: str, start: int, *, yaml: bool) -> tuple[int, int]:
+def _extent(kind: Secret, line: str, start: int, *, yaml: bool) -> tuple[int, int]:
     """Return the start and end of the secret after a keyword of *kind*."""
     end = len(line)
-    if kind is _Secret.KEY and not yaml and (known := _KEY.match(line, start)):
+    if kind is Secret.KEY and not yaml and (known := _KEY.match(line, start)):
         return known.end(), end
-    if kind is _Secret.ARGUMENTS and (program := _PROGRAM.match(line, start)):
+    if kind is Secret.ARGUMENTS and (program := _PROGRAM.match(line, start)):
         quoted = program["quote"] or line[:start].endswith('"')
         start = program.end()
         if yaml:
@@ -268,11 +257,13 @@ def _goes_on(line: str, source: Source, index: int) -> bool:
             return True
         known = _WORD.match(line)
         block = _block(source.lines, index)
-        return block in _BLOCKS and (known is None or known["name"] not in BLOCKS[block])
+        return block in _secret_blocks() and (known is None or known["name"] not in BLOCKS[block])
     if (entry := _YAML_ENTRY.match(line)) and entry[1].removesuffix("s") in _keywords() | _HEADS:
         return False
     key = next(filter(None, map(_YAML_KEY.match, above)), None)
-    return key is not None and (key[1] in _BLOCKS or _kind_of(key[1], first=True) is not None)
+    return key is not None and (
+        key[1] in _secret_blocks() or _kind_of(key[1], first=True) is not None
+    )
 
 
 def _block(lines: Sequence[str], index: int) -> str:
@@ -309,22 +300,32 @@ def _names_secret(line: str, *, first: bool) -> bool:
 
 
 @cache
-def _secrets() -> dict[str, _Secret]:
+def _secrets() -> dict[str, Secret]:
+    """Return the secret part after each name, in whatever block it stands."""
     return {
-        **dict.fromkeys(COMMANDS, _Secret.ARGUMENTS),
-        "auth_pass": _Secret.VALUE,
-        "password": _Secret.VALUE,
-        "send": _Secret.VALUE,
-        "key": _Secret.KEY,
+        name: keyword.secret
+        for table in BLOCKS.values()
+        for name, keyword in table.items()
+        if keyword.secret and not keyword.block
     }
 
 
+@cache
+def _secret_blocks() -> frozenset[str]:
+    return frozenset(
+        name
+        for table in BLOCKS.values()
+        for name, keyword in table.items()
+        if keyword.secret and keyword.block
+    )
+
+
 @lru_cache(maxsize=1024)
-def _kind_of(name: str, *, first: bool) -> _Secret | None:
+def _kind_of(name: str, *, first: bool) -> Secret | None:
     """Return the secret part after *name*; the *first* word of a line may be misspelt."""
     known = _secrets()
     if name in known or name in _keywords():
         return known.get(name)
     if first and (close := get_close_matches(name.lower(), known, n=1, cutoff=0.7)):
         return known[close[0]]
-    return _Secret.VALUE if re.search(_SUSPICIOUS, name) else None
+    return Secret.VALUE if re.search(_SUSPICIOUS, name) else None

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from lvskeeper.config.keywords import bfd
 from lvskeeper.config.keywords import keyword as define
-from lvskeeper.config.keywords.keyword import Keyword
+from lvskeeper.config.keywords.keyword import Keyword, Secret
 from lvskeeper.config.values import checks as check_values
 from lvskeeper.config.values import readers
 from lvskeeper.config.values import vrrp as vrrp_values
@@ -169,6 +169,7 @@ _TCP: Final = (
         min_words=2,
         default="nothing",
         whole=True,
+        secret=Secret.VALUE,
     ),
     Keyword(
         "expect",
@@ -291,12 +292,15 @@ _TLS: Final = (
         check_values.file,
         default="that of SSL",
     ),
-    define.text(
-        "key",
-        "FILE",
-        "Key of `certificate`, as PEM, without a password.",
-        check_values.file,
-        default="in the certificate's file",
+    define.secret(
+        define.text(
+            "key",
+            "FILE",
+            "Key of `certificate`, as PEM, without a password.",
+            check_values.file,
+            default="in the certificate's file",
+        ),
+        Secret.KEY,
     ),
     Keyword(
         "tls_minimum",
@@ -342,8 +346,10 @@ _URL: Final = (
     define.text(
         "username", "NAME", "User name for HTTP basic authentication.", readers.text, default="none"
     ),
-    define.value(
-        "password", "TEXT", "Password of `username`.", vrrp_values.password, default="none"
+    define.secret(
+        define.value(
+            "password", "TEXT", "Password of `username`.", vrrp_values.password, default="none"
+        )
     ),
     define.flag("tls_compliant", "The same as in SSL_GET, for all URLs."),
     define.text(
@@ -381,6 +387,7 @@ _MISC: Final = (
         min_words=2,
         max_words=99,
         whole=True,
+        secret=Secret.ARGUMENTS,
     ),
     define.value(
         "misc_timeout",
@@ -514,6 +521,7 @@ _AGENT: Final = (
         min_words=2,
         default="nothing",
         whole=True,
+        secret=Secret.VALUE,
     ),
 )
 
@@ -598,10 +606,15 @@ ROOT_BLOCK: Final = define.block("SSL", "", "Default files for all SSL_GETs.", k
 _SSL: Final = (
     define.text("ca", "FILE", "As in SSL_GET.", check_values.file, default="the system's"),
     define.text("certificate", "FILE", "As in SSL_GET.", check_values.file, default="none"),
-    define.text(
-        "key", "FILE", "As in SSL_GET.", check_values.file, default="in the certificate's file"
+    define.secret(
+        define.text(
+            "key", "FILE", "As in SSL_GET.", check_values.file, default="in the certificate's file"
+        ),
+        Secret.KEY,
     ),
-    define.text("password", "TEXT", "Password of `key`.", readers.text, default="none"),
+    define.secret(
+        define.text("password", "TEXT", "Password of `key`.", readers.text, default="none")
+    ),
 )
 
 TABLES: Final = (

@@ -3,7 +3,7 @@
 from typing import Final
 
 from lvskeeper.config.keywords import keyword as define
-from lvskeeper.config.keywords.keyword import Keyword
+from lvskeeper.config.keywords.keyword import Keyword, Secret
 from lvskeeper.config.values import cluster as cluster_values
 from lvskeeper.config.values import readers
 from lvskeeper.config.values import vrrp as vrrp_values
@@ -54,12 +54,15 @@ KEYWORDS: Final = (
         "node's NAME. lvskeeper reads it again when it changes.",
         vrrp_values.file_path,
     ),
-    define.value(
-        "key",
-        "FILE",
-        "Key of `certificate` as PEM, without a password.",
-        vrrp_values.file_path,
-        default="in the certificate's file",
+    define.secret(
+        define.value(
+            "key",
+            "FILE",
+            "Key of `certificate` as PEM, without a password.",
+            vrrp_values.file_path,
+            default="in the certificate's file",
+        ),
+        Secret.KEY,
     ),
     define.value(
         "ca",

@@ -27,6 +27,15 @@ class Status(Enum):
 
 
 @final
+class Secret(Enum):
+    """The part after a keyword that no diagnostic may show."""
+
+    VALUE = "everything; in a block, every line without a known keyword"
+    KEY = "everything but the number of the key, or the path of its file"
+    ARGUMENTS = "the arguments of the program"
+
+
+@final
 class Keyword(Struct, frozen=True):
     """A keyword in a block."""
 
@@ -64,6 +73,8 @@ class Keyword(Struct, frozen=True):
     """Whether it can be repeated; the model has all values."""
     as_keepalived: bool = False
     """Whether it has an effect under the name keepalived, although it is NOTED."""
+    secret: Secret | None = None
+    """What diagnostics hide after its name, in every block."""
 
     def __post_init__(self) -> None:
         if not self.key:
@@ -96,6 +107,11 @@ def noted(keyword: Keyword, reason: str) -> Keyword:
 def refuse(keyword: Keyword, reason: str) -> Keyword:
     """Return *keyword* as unsupported; *reason* says what to do."""
     return replace(keyword, status=Status.REFUSED, reason=reason)
+
+
+def secret(keyword: Keyword, part: Secret = Secret.VALUE) -> Keyword:
+    """Return *keyword* as one whose value no diagnostic shows."""
+    return replace(keyword, secret=part)
 
 
 def old(keyword: Keyword, name: str, *, origin: str = "") -> Keyword:
@@ -162,6 +178,7 @@ def command(name: str, doc: str) -> Keyword:
         min_words=2,
         max_words=99,
         whole=True,
+        secret=Secret.ARGUMENTS,
     )
 
 

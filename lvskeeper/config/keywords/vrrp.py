@@ -4,7 +4,7 @@ from typing import Final
 
 from lvskeeper.config.keywords import bfd
 from lvskeeper.config.keywords import keyword as define
-from lvskeeper.config.keywords.keyword import Keyword
+from lvskeeper.config.keywords.keyword import Keyword, Secret
 from lvskeeper.config.values import readers, vrrp_options
 from lvskeeper.config.values import vrrp as vrrp_values
 
@@ -804,8 +804,12 @@ _INSTANCE: Final = (
     *_ELECTION,
     *_HOLDINGS,
     *_NETWORK[1:],
-    define.block("authentication", "", "Authentication for VRRP version 2."),
-    define.block("auth_hmac", "", "Signed adverts for both VRRP versions (as in keepalived 2.4)."),
+    define.secret(define.block("authentication", "", "Authentication for VRRP version 2.")),
+    define.secret(
+        define.block(
+            "auth_hmac", "", "Signed adverts for both VRRP versions (as in keepalived 2.4)."
+        )
+    ),
     *_TRACKS,
     *_ANNOUNCE,
     *_NOTIFIES,
@@ -833,6 +837,7 @@ _SCRIPT: Final = (
         min_words=2,
         max_words=99,
         whole=True,
+        secret=Secret.ARGUMENTS,
     ),
     define.value(
         "interval", "SECONDS", "Time between runs.", vrrp_values.seconds(0.001, 86_400), default="1"
@@ -975,7 +980,9 @@ _AUTHENTICATION: Final = (
         "Password, or IP authentication header (AH).",
         readers.choice("PASS", "AH"),
     ),
-    define.value("auth_pass", "PASSWORD", "Password of up to 8 bytes.", vrrp_values.password),
+    define.secret(
+        define.value("auth_pass", "PASSWORD", "Password of up to 8 bytes.", vrrp_values.password)
+    ),
 )
 
 _HMAC: Final = (
@@ -989,6 +996,7 @@ _HMAC: Final = (
         max_words=3,
         key="keys",
         many=True,
+        secret=Secret.KEY,
     ),
     define.value(
         "active_key",

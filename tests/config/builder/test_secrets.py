@@ -8,8 +8,14 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 from support.memfiles import MemoryFiles
 
+from lvskeeper.config.builder import secrets
 from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
+from lvskeeper.config.keywords import keyword as define
+from lvskeeper.config.keywords.keyword import Secret
+from lvskeeper.config.keywords.table import BLOCKS
 from lvskeeper.config.load import load
+from lvskeeper.config.values import readers
+from lvskeeper.config.values.value_type import Kind
 
 SECRET = "Xq7vWz9kRj2m"
 CONF = f"""\
@@ -145,3 +151,43 @@ def test_the_line_of_a_diagnostic_shows_the_place_of_a_secret(line, shown):
     outputs = rendered("a.conf", text)
     assert any(f" | {shown}\n" in output for output in outputs)
     assert SECRET not in "".join(outputs)
+
+
+KEYWORDS = [keyword for table in BLOCKS.values() for keyword in table.values()]
+
+
+def test_a_keyword_that_looks_like_a_secret_is_marked_as_one():
+    suspicious = re.compile("pass|secret|token|key|auth|bearer|credential|cookie", re.IGNORECASE)
+    for keyword in KEYWORDS:
+        kind = keyword.type and keyword.type.kind
+        if kind is Kind.COMMAND:
+            assert keyword.secret is Secret.ARGUMENTS, keyword.name
+        elif kind in {Kind.TEXT, Kind.WORDS} and suspicious.search(keyword.name + keyword.args):
+            assert keyword.secret, keyword.name
+
+
+def test_a_name_is_equally_secret_in_all_blocks():
+    """A line is hidden by its text alone, because it may stand in the wrong block."""
+    by_name = {keyword.name: keyword.secret for keyword in KEYWORDS}
+    assert [one.name for one in KEYWORDS if one.secret is not by_name[one.name]] == []
+
+
+@pytest.fixture
+def new_secret_keyword(monkeypatch):
+    keyword = define.secret(
+        define.value("badge", "TEXT", "A badge.", readers.text, key="router_id")
+    )
+    monkeypatch.setitem(BLOCKS["global_defs"], "badge", keyword)
+    caches = [one for one in vars(secrets).values() if hasattr(one, "cache_clear")]
+    for cache in caches:
+        cache.cache_clear()
+    yield
+    for cache in caches:
+        cache.cache_clear()
+
+
+@pytest.mark.usefixtures("new_secret_keyword")
+def test_the_mark_of_a_new_keyword_is_enough_to_hide_its_value():
+    outputs = "".join(rendered("a.conf", f"global_defs {{\nbadge {SECRET} more\n}}\n"))
+    assert "badge ************ ****" in outputs
+    assert SECRET not in outputs
