@@ -17,8 +17,8 @@ from lvskeeper.units import Address, format_count
 
 
 @final
-class Verdict(Enum):
-    """Severity of a finding."""
+class Grade(Enum):
+    """Whether a check of the machine has passed, and how bad a failure is."""
 
     OK = "ok"
     WARNING = "warning"
@@ -33,7 +33,7 @@ class Finding:
     """Result of one check, shown as one line."""
 
     topic: str
-    verdict: Verdict
+    verdict: Grade
     text: str
     command: str = ""
     """Command that corrects the problem, ready to copy; or an instruction in parentheses."""
@@ -151,22 +151,22 @@ class Needs:
         return tuple(dict.fromkeys(device for device in named if device and device != "lo"))
 
 
-_MARKS: Final = {Verdict.OK: "ok", Verdict.WARNING: "warning", Verdict.PROBLEM: "PROBLEM"}
+_MARKS: Final = {Grade.OK: "ok", Grade.WARNING: "warning", Grade.PROBLEM: "PROBLEM"}
 
 
 def ok(topic: str, text: str, command: str = "") -> Finding:
     """Return a finding without a problem; its *command* is optional for the operator."""
-    return Finding(topic, Verdict.OK, text, command)
+    return Finding(topic, Grade.OK, text, command)
 
 
 def warning(topic: str, text: str, command: str = "") -> Finding:
     """Return a finding that an operator should check."""
-    return Finding(topic, Verdict.WARNING, text, command)
+    return Finding(topic, Grade.WARNING, text, command)
 
 
 def problem(topic: str, text: str, command: str = "") -> Finding:
     """Return a finding about something that does not work."""
-    return Finding(topic, Verdict.PROBLEM, text, command)
+    return Finding(topic, Grade.PROBLEM, text, command)
 
 
 def sampled(topic: str, limit: int, total: int, what: str) -> Iterator[Finding]:
@@ -188,8 +188,8 @@ def render(findings: Iterable[Finding], *, colors: bool = False) -> str:
     lines = []
     for finding in findings:
         mark = f"{_MARKS[finding.verdict]:<8}"
-        if colors and finding.verdict is not Verdict.OK:
-            mark = f"\x1b[{33 if finding.verdict is Verdict.WARNING else 31}m{mark}\x1b[0m"
+        if colors and finding.verdict is not Grade.OK:
+            mark = f"\x1b[{33 if finding.verdict is Grade.WARNING else 31}m{mark}\x1b[0m"
         lines.append(f"{mark} {finding.topic:<{width}}  {finding.text}")
         if finding.command:
             lines.append(f"{'':8} {'':<{width}}  -> {_advice(finding.command)}")
@@ -200,7 +200,7 @@ def render(findings: Iterable[Finding], *, colors: bool = False) -> str:
             dict.fromkeys(word for setting in settings for word in setting.split()[2:])
         )
         lines.append(f"To keep these settings after a reboot, write them to {SYSCTL_FILE}: {names}")
-    ok, *bad = (sum(finding.verdict is verdict for finding in findings) for verdict in Verdict)
+    ok, *bad = (sum(finding.verdict is verdict for finding in findings) for verdict in Grade)
     lines.append(", ".join([f"{ok} ok", *map(format_count, bad, ("warning", "problem"))]))
     return "\n".join(lines)
 
@@ -217,7 +217,7 @@ def carried(sync: StateSyncView) -> Finding:
     """Return whether a fail-over now would keep connections, according to a running daemon."""
     known = f"{sync.own} own connections, {sync.from_peer} received from the peer"
     if sync.keeps:
-        return Finding("fail-over", Verdict.OK, f"it would keep connections now ({known})")
+        return Finding("fail-over", Grade.OK, f"it would keep connections now ({known})")
     reasons = "; ".join(sync.doubts) or "the state is not known yet"
     text = f"it would cut connections now: {reasons} ({known})"
-    return Finding("fail-over", Verdict.WARNING, text, "lvskeeper status sync -o wide")
+    return Finding("fail-over", Grade.WARNING, text, "lvskeeper status sync -o wide")

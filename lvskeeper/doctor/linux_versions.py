@@ -8,7 +8,7 @@ from lvskeeper.core.ipvs.types import Forward, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec, XdpMode
 from lvskeeper.doctor.findings import Needs
 
-Use: TypeAlias = Callable[[Needs], object]
+UsageTest: TypeAlias = Callable[[Needs], object]
 
 
 class Feature(NamedTuple):
@@ -16,7 +16,7 @@ class Feature(NamedTuple):
 
     name: str
     since: str
-    is_used: Use
+    is_used: UsageTest
     proof: str = ""
     """The nft feature that ``doctor`` tests, because a distribution may have backported it."""
 
@@ -29,7 +29,7 @@ def _numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, re.findall(r"\d+", version)))
 
 
-def _service(uses: Callable[[VirtualServerSpec], object]) -> Use:
+def _service(uses: Callable[[VirtualServerSpec], object]) -> UsageTest:
     """Return a test whether any virtual server *uses* a feature; false on FULLNAT kernels.
 
     These kernels either have the feature or refuse it.
@@ -39,11 +39,11 @@ def _service(uses: Callable[[VirtualServerSpec], object]) -> Use:
     )
 
 
-def _server(uses: Callable[[RealServerSpec], object]) -> Use:
+def _server(uses: Callable[[RealServerSpec], object]) -> UsageTest:
     return _service(lambda virtual: any(map(uses, virtual.servers)))
 
 
-def _tunnel(kind: TunnelType) -> Use:
+def _tunnel(kind: TunnelType) -> UsageTest:
     return _server(lambda server: server.forward is Forward.TUN and server.tunnel.kind is kind)
 
 

@@ -49,7 +49,7 @@ class Pattern:
             None,
         )
         if not self._code:
-            raise PcreError(f"{self._words(code.value)} (at offset {offset.value})")
+            raise PcreError(f"{self._error_text(code.value)} (at offset {offset.value})")
 
     def __del__(self) -> None:
         if getattr(self, "_code", None):
@@ -76,7 +76,7 @@ class Pattern:
             library.pcre2_match_context_free_8(context)
             library.pcre2_match_data_free_8(data)
         if found < _NO_MATCH:
-            raise PcreError(self._words(found))
+            raise PcreError(self._error_text(found))
         return bool(found != _NO_MATCH)
 
     def align(self, text: bytes, offset: int) -> int:
@@ -85,7 +85,7 @@ class Pattern:
             offset += 1
         return offset
 
-    def _words(self, code: int) -> str:
+    def _error_text(self, code: int) -> str:
         buffer = ctypes.create_string_buffer(256)
         self._library.pcre2_get_error_message_8(code, buffer, len(buffer))
         return buffer.value.decode(errors="replace")

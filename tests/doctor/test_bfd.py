@@ -10,7 +10,7 @@ from support.vrrp_net import HERE4, HERE6, THERE4, THERE6, inside, two_hosts
 from lvskeeper.core.bfd.packet import Packet, State, encode
 from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.doctor.bfd import neighbours, others
-from lvskeeper.doctor.findings import Needs, Verdict
+from lvskeeper.doctor.findings import Grade, Needs
 from lvskeeper.kernel.network.bfd_socket import Sender
 
 pytestmark = pytest.mark.root
@@ -44,7 +44,7 @@ def sending(host, *specs) -> Iterator[None]:
 
 
 def test_only_one_program_can_use_the_ports():
-    assert [one.verdict for one in others(Needs(speaks_bfd=True), {"bfdd"})] == [Verdict.PROBLEM]
+    assert [one.verdict for one in others(Needs(speaks_bfd=True), {"bfdd"})] == [Grade.PROBLEM]
     assert not list(others(Needs(speaks_bfd=True), {"zebra"}))
     assert not list(others(Needs(), {"bfdd"}))
 
@@ -57,8 +57,8 @@ def test_a_firewall_that_drops_packets_is_found():
         before = [one.verdict for one in neighbours(needs, 1.0)]
         here.run(["nft", DROP % 4784])
         after = list(neighbours(needs, 1.0))
-    assert before == [Verdict.OK, Verdict.OK, Verdict.WARNING]
-    assert [one.verdict for one in after] == [Verdict.OK, Verdict.PROBLEM, Verdict.WARNING]
+    assert before == [Grade.OK, Grade.OK, Grade.WARNING]
+    assert [one.verdict for one in after] == [Grade.OK, Grade.PROBLEM, Grade.WARNING]
     assert after[1].text == (
         "packets of 2001:db8::2 to UDP port 4784 arrive, "
         "but the firewall of this machine drops them"

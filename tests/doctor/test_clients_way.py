@@ -13,7 +13,7 @@ from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.doctor.clients_way import clients_way
-from lvskeeper.doctor.findings import Needs, Verdict
+from lvskeeper.doctor.findings import Grade, Needs
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.doctor.virtual_addresses import holders
 from lvskeeper.kernel.network.addresses import read_network
@@ -36,7 +36,7 @@ def needs(configuration: str) -> Needs:
 def test_each_server_is_named_with_what_it_lacks(family: int) -> None:
     with dr_servers():
         found = list(clients_way(needs(text(family, "")), asyncio.run(read_network())))
-        assert [one.verdict for one in found] == [Verdict.PROBLEM] * 3
+        assert [one.verdict for one in found] == [Grade.PROBLEM] * 3
         for number, cause in (
             (BARE, "does not have the virtual address"),
             (FIREWALLED, "firewall drops"),
@@ -57,6 +57,6 @@ def test_a_server_that_answers_for_the_virtual_address_is_named() -> None:
                     Path("/proc/sys/net/ipv4/conf/all", name).write_text("2")
         configuration = INSTANCE.format(VIP[4]) + text(4)
         found = list(holders(needs(configuration), asyncio.run(read_network()), 0.5))
-        (one,) = [one for one in found if one.verdict is Verdict.PROBLEM]
+        (one,) = [one for one in found if one.verdict is Grade.PROBLEM]
         assert f"real server {NET[4]}{GOOD} answers ARP requests for {VIP[4]}" in one.text
         assert "arp_ignore=1" in one.command

@@ -6,7 +6,7 @@ from support.cluster_nodes import certificate, make_files, spec_of
 from support.http_servers import free_port
 
 from lvskeeper.doctor.cluster import nodes
-from lvskeeper.doctor.findings import Needs, Verdict
+from lvskeeper.doctor.findings import Grade, Needs
 
 
 def test_the_files_of_a_node_and_the_way_to_the_others(tmp_path: Path) -> None:
@@ -14,16 +14,16 @@ def test_the_files_of_a_node_and_the_way_to_the_others(tmp_path: Path) -> None:
     make_files(tmp_path, "one", "two")
     needs = Needs(cluster=spec_of(tmp_path, "one", free_port(), "one", "two"))
     soon, away = nodes(needs)
-    assert (soon.verdict, away.verdict) == (Verdict.WARNING, Verdict.WARNING)
+    assert (soon.verdict, away.verdict) == (Grade.WARNING, Grade.WARNING)
     assert soon.text.endswith("one.pem expires in 2 days")
     assert away.text.startswith("two at 127.0.0.2 port ")
     assert away.text.endswith(": Connection refused")
     certificate(tmp_path, "one", expired=True)
     expired, _ = nodes(needs)
-    assert expired.verdict is Verdict.PROBLEM
+    assert expired.verdict is Grade.PROBLEM
     assert "one.pem expired on 2021-01-01" in expired.text
     (tmp_path / "token").chmod(0o644)
     (exposed,) = nodes(needs)
     assert (exposed.verdict, exposed.text) == (
-        Verdict.PROBLEM, f"other users can read or write {tmp_path}/token"
+        Grade.PROBLEM, f"other users can read or write {tmp_path}/token"
     )  # fmt: skip

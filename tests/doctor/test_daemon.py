@@ -15,7 +15,7 @@ from lvskeeper.cli.client import Client
 from lvskeeper.cli.outdated import outdated
 from lvskeeper.daemon.compile.service import Service, UnitState
 from lvskeeper.doctor.daemon import restarts, running
-from lvskeeper.doctor.findings import Verdict
+from lvskeeper.doctor.findings import Grade
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.observe.views.director import ProblemView
 
@@ -45,7 +45,7 @@ ROUTER = """vrrp_instance web {
 )
 def test_a_service_that_systemd_cannot_keep_up(state: UnitState, age: float, text: str) -> None:
     found = [(one.verdict, text in one.text) for one in restarts(Service(state=state), age)]
-    assert found == ([(Verdict.PROBLEM, True)] if text else [])
+    assert found == ([(Grade.PROBLEM, True)] if text else [])
 
 
 @pytest.mark.root

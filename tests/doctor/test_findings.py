@@ -37,7 +37,7 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.doctor import kernel as doctor_kernel
 from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor import network as doctor_net
-from lvskeeper.doctor.findings import Finding, Needs, Place, Router, Verdict, render
+from lvskeeper.doctor.findings import Finding, Grade, Needs, Place, Router, render
 from lvskeeper.doctor.needs import examine, leftovers, needs_of
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.network.addresses import Network, read_network
@@ -128,10 +128,10 @@ class Speaker:
 @pytest.mark.parametrize(
     ("vrid", "vips", "verdict", "words"),
     [
-        (51, (VIP,), Verdict.OK, "priority 200: a peer of web"),
-        (51, (VIP, OTHER), Verdict.WARNING, "a peer of web with other addresses: 192.0.2.101"),
-        (51, (OTHER,), Verdict.PROBLEM, "another virtual router, for 192.0.2.101; web cannot"),
-        (77, (OTHER,), Verdict.OK, "VRID 77 on eth0 from 192.0.2.2, priority 200: used by"),
+        (51, (VIP,), Grade.OK, "priority 200: a peer of web"),
+        (51, (VIP, OTHER), Grade.WARNING, "a peer of web with other addresses: 192.0.2.101"),
+        (51, (OTHER,), Grade.PROBLEM, "another virtual router, for 192.0.2.101; web cannot"),
+        (77, (OTHER,), Grade.OK, "VRID 77 on eth0 from 192.0.2.2, priority 200: used by"),
     ],
     ids=["peer", "odd peer", "foreign", "unknown"],
 )
@@ -139,7 +139,7 @@ def test_virtual_routers_are_seen_on_the_wire(
     hosts: tuple[Namespace, Namespace],
     vrid: int,
     vips: tuple[Address, ...],
-    verdict: Verdict,
+    verdict: Grade,
     words: str,
 ) -> None:
     here, there = hosts
@@ -155,7 +155,7 @@ def test_virtual_routers_are_seen_on_the_wire(
 
 def test_silence_is_reported_as_such(here: Namespace) -> None:
     found = only(ask(here, lambda: doctor_net.virtual_routers(NEEDS, look(), 0.2)))
-    assert found == Finding("VRRP", Verdict.OK, "received no adverts on eth0 in 0.2 s")
+    assert found == Finding("VRRP", Grade.OK, "received no adverts on eth0 in 0.2 s")
 
 
 def test_it_says_when_it_listens_on_only_some_interfaces(here: Namespace) -> None:
@@ -164,7 +164,7 @@ def test_it_says_when_it_listens_on_only_some_interfaces(here: Namespace) -> Non
     needs = Needs(routers=tuple(Router(name, name, 1, 4, frozenset()) for name in names))
     limit, _ = ask(here, lambda: doctor_net.virtual_routers(needs, look(), 0.01))
     assert limit == Finding(
-        "VRRP", Verdict.OK, "checked only the first 16 of 20 interfaces for adverts"
+        "VRRP", Grade.OK, "checked only the first 16 of 20 interfaces for adverts"
     )
 
 
@@ -180,8 +180,8 @@ def test_interfaces_have_to_be_there_and_up(here: Namespace) -> None:
         down, missing = ask(here, interfaces)
     finally:
         here.ip(f"link set {DEVICE} up")
-    assert (down.verdict, down.command) == (Verdict.PROBLEM, "ip link set eth0 up")
-    assert missing.verdict is Verdict.PROBLEM
+    assert (down.verdict, down.command) == (Grade.PROBLEM, "ip link set eth0 up")
+    assert missing.verdict is Grade.PROBLEM
 
 
 def cured(host: Namespace, finding: Finding) -> None:
@@ -204,10 +204,10 @@ def test_a_strict_rp_filter_on_another_way_is_a_problem_until_its_command_was_gi
 
     try:
         found = only(ask(here, paths))
-        assert found.verdict is Verdict.PROBLEM
+        assert found.verdict is Grade.PROBLEM
         assert "lip0 is strict, but real servers are reached through eth0" in found.text
         cured(here, found)
-        assert only(ask(here, paths)).verdict is Verdict.OK
+        assert only(ask(here, paths)).verdict is Grade.OK
     finally:
         here.ip("link del lip0")
 
@@ -246,15 +246,15 @@ def test_only_what_the_daemon_sets_is_reported_as_set_by_it(tmp_path: Path) -> N
     # IPv6 is forwarded here by plain NAT.
     needs = Needs(given=True, fullnat=frozenset({Family.INET}), forwards=frozenset(Family))
     found = list(doctor_kernel.sysctls(needs, tmp_path))
-    by_daemon = {one.text.split()[0] for one in found if one.verdict is Verdict.OK}
+    by_daemon = {one.text.split()[0] for one in found if one.verdict is Grade.OK}
     assert by_daemon == {
         "net.ipv4.vs.conntrack", "net.ipv4.ip_forward", "net.ipv6.conf.all.forwarding",
     }  # fmt: skip
-    (loose,) = (one for one in found if one.verdict is not Verdict.OK)
+    (loose,) = (one for one in found if one.verdict is not Grade.OK)
     assert loose.text.startswith("net.netfilter.nf_conntrack_tcp_loose is 0")
 
     with_cookies = list(doctor_kernel.sysctls(replace(needs, cookies=True), tmp_path))
-    assert all(one.verdict is Verdict.OK for one in with_cookies)
+    assert all(one.verdict is Grade.OK for one in with_cookies)
 
 
 def test_arp_that_hides_or_spreads_an_address_is_found_and_cured(here: Namespace) -> None:
@@ -266,14 +266,14 @@ def test_arp_that_hides_or_spreads_an_address_is_found_and_cured(here: Namespace
 
     try:
         flux = only(ask(here, arp))
-        assert (flux.verdict, "eth0 and twin0" in flux.text) == (Verdict.WARNING, True)
+        assert (flux.verdict, "eth0 and twin0" in flux.text) == (Grade.WARNING, True)
         cured(here, flux)
-        assert only(ask(here, arp)).verdict is Verdict.OK
+        assert only(ask(here, arp)).verdict is Grade.OK
         netns.set_sysctls(here.name, {f"ipv4/conf/{DEVICE}/arp_ignore": "8"})
         mute = only(ask(here, arp))
-        assert mute.verdict is Verdict.PROBLEM
+        assert mute.verdict is Grade.PROBLEM
         cured(here, mute)
-        assert only(ask(here, arp)).verdict is Verdict.OK
+        assert only(ask(here, arp)).verdict is Grade.OK
     finally:
         here.ip("link del twin0")
 
@@ -283,11 +283,11 @@ def test_addresses_with_the_prefix_of_their_network_may_vanish_together(here: Na
         here.name, {f"ipv4/conf/{one}/promote_secondaries": "0" for one in ("all", DEVICE)}
     )
     needs = replace(NEEDS, secondaries=frozenset({DEVICE}))
-    assert only(ask(here, lambda: doctor_net.arp(NEEDS, look()))).verdict is Verdict.OK
+    assert only(ask(here, lambda: doctor_net.arp(NEEDS, look()))).verdict is Grade.OK
     found = only(ask(here, lambda: doctor_net.arp(needs, look())))
     assert "promote_secondaries=1" in found.command
     cured(here, found)
-    assert only(ask(here, lambda: doctor_net.arp(needs, look()))).verdict is Verdict.OK
+    assert only(ask(here, lambda: doctor_net.arp(needs, look()))).verdict is Grade.OK
 
 
 def test_servers_without_a_way_and_lips_on_no_device_are_reported(here: Namespace) -> None:
@@ -296,10 +296,10 @@ def test_servers_without_a_way_and_lips_on_no_device_are_reported(here: Namespac
         servers=(parse_address("192.0.2.2"), parse_address("203.0.113.9")),
     )
     lips, servers = ask(here, lambda: doctor_net.ways(needs, look()))
-    assert lips.verdict is Verdict.WARNING
+    assert lips.verdict is Grade.WARNING
     assert lips.text.startswith("198.51.100.200 and 1 more are on no interface")
     assert (servers.verdict, servers.text) == (
-        Verdict.PROBLEM, "no route to real server 203.0.113.9",
+        Grade.PROBLEM, "no route to real server 203.0.113.9",
     )  # fmt: skip
 
 
@@ -314,7 +314,7 @@ def test_lips_that_vrrp_adds_need_no_interface_yet(here: Namespace) -> None:
     lip = Place(parse_address("198.51.100.200"))
     needs = Needs(lips=(lip,), vips=(Place(lip.address, DEVICE),))
     (lips,) = ask(here, lambda: doctor_net.ways(needs, look()))
-    assert lips.verdict is Verdict.OK
+    assert lips.verdict is Grade.OK
 
 
 def test_forwarding_is_missing_until_the_command_was_given(here: Namespace) -> None:
@@ -327,10 +327,10 @@ def test_forwarding_is_missing_until_the_command_was_given(here: Namespace) -> N
     netns.set_sysctls(here.name, {"ipv4/ip_forward": "0", "ipv6/conf/all/forwarding": "0"})
     four, six = ask(here, sysctls)
     assert four.command == "sysctl -w net.ipv4.ip_forward=1"
-    assert (four.verdict, six.verdict) == (Verdict.PROBLEM, Verdict.PROBLEM)
+    assert (four.verdict, six.verdict) == (Grade.PROBLEM, Grade.PROBLEM)
     cured(here, four)
     cured(here, six)
-    assert only(ask(here, sysctls)).verdict is Verdict.OK
+    assert only(ask(here, sysctls)).verdict is Grade.OK
 
 
 @pytest.mark.usefixtures("without_nft")
@@ -338,11 +338,11 @@ def test_a_kernel_too_old_for_the_configuration_is_reported() -> None:
     translating = Needs(given=True, fullnat=frozenset({Family.INET}))
 
     (old,) = doctor_kernel.version(translating, "4.18.0-553.el8_10.x86_64")
-    assert old.verdict is Verdict.WARNING
+    assert old.verdict is Grade.WARNING
     assert "too old for FULLNAT on a stock kernel (Linux 5.2)" in old.text
     (plain,) = doctor_kernel.version(Needs(given=True), "3.10.0-1160.el7.x86_64")
     (new,) = doctor_kernel.version(translating, "5.15.0-8-amd64")
-    assert plain.verdict is new.verdict is Verdict.OK
+    assert plain.verdict is new.verdict is Grade.OK
 
 
 def test_an_old_kernel_may_have_newer_features(
@@ -357,7 +357,7 @@ def test_an_old_kernel_may_have_newer_features(
     assert only(ask(here, version)).text.endswith(f"is too old for {kept}")
     monkeypatch.setitem(doctor_kernel.FEATURES, "SYN cookies", ("filter", "input", "please", ""))
     found = only(ask(here, version))
-    assert found.verdict is Verdict.WARNING
+    assert found.verdict is Grade.WARNING
     assert found.text.endswith(f"too old for SYN cookies on a stock kernel (Linux 5.3), {kept}")
 
 
@@ -380,7 +380,7 @@ def test_each_feature_of_a_file_is_compared_with_the_kernel() -> None:
 
 def test_nft_is_asked_for_what_the_rulesets_need(here: Namespace) -> None:
     found = only(ask(here, lambda: doctor_kernel.nft_features(Needs())))
-    assert found.verdict is Verdict.OK
+    assert found.verdict is Grade.OK
     assert "source NAT, SYN cookies, notrack, reset tcp option" in found.text
     assert "lvskeeper_doctor" not in here.run(["nft", "list", "ruleset"]).stdout
 
@@ -393,30 +393,30 @@ def test_a_statement_that_nft_does_not_know_is_named(
     )
     needs = Needs(given=True, fullnat=frozenset({Family.INET}), cookies=True)
     found = only(ask(here, lambda: doctor_kernel.nft_features(needs)))
-    assert found.verdict is Verdict.PROBLEM
+    assert found.verdict is Grade.PROBLEM
     assert found.text.startswith("no support for SYN cookies (none): ")
 
 
 @pytest.mark.parametrize(
     ("feature", "needs", "verdict"),
     [
-        ("reset tcp option", Needs(), Verdict.OK),
-        ("reset tcp option", TRANSLATING, Verdict.OK),
-        ("reset tcp option", replace(TRANSLATING, cookies=True), Verdict.WARNING),
-        ("reset tcp option", replace(TRANSLATING, toa=True), Verdict.WARNING),
-        ("SYN cookies", Needs(), Verdict.WARNING),
-        ("SYN cookies", TRANSLATING, Verdict.OK),
-        ("notrack", TRANSLATING, Verdict.WARNING),
-        ("source NAT", TRANSLATING, Verdict.PROBLEM),
+        ("reset tcp option", Needs(), Grade.OK),
+        ("reset tcp option", TRANSLATING, Grade.OK),
+        ("reset tcp option", replace(TRANSLATING, cookies=True), Grade.WARNING),
+        ("reset tcp option", replace(TRANSLATING, toa=True), Grade.WARNING),
+        ("SYN cookies", Needs(), Grade.WARNING),
+        ("SYN cookies", TRANSLATING, Grade.OK),
+        ("notrack", TRANSLATING, Grade.WARNING),
+        ("source NAT", TRANSLATING, Grade.PROBLEM),
     ],
 )
 def test_a_missing_statement_counts_only_where_it_is_used(
-    here: Namespace, monkeypatch: pytest.MonkeyPatch, feature: str, needs: Needs, verdict: Verdict
+    here: Namespace, monkeypatch: pytest.MonkeyPatch, feature: str, needs: Needs, verdict: Grade
 ) -> None:
     monkeypatch.setitem(doctor_kernel.FEATURES, feature, ("filter", "input", "please", "none"))
     found = only(ask(here, lambda: doctor_kernel.nft_features(needs)))
     assert found.verdict is verdict
-    assert found.text.endswith(f"missing, but not needed: {feature}") == (verdict is Verdict.OK)
+    assert found.text.endswith(f"missing, but not needed: {feature}") == (verdict is Grade.OK)
 
 
 @pytest.mark.parametrize(
@@ -491,7 +491,7 @@ def test_a_kernel_with_fullnat_of_its_own_needs_no_nft(
     on(MAINLINE, monkeypatch)
     found = of_kernel(here, needs)
     assert (found["nft"].verdict, found["nft"].command) == (
-        Verdict.PROBLEM, "apt-get install nftables",
+        Grade.PROBLEM, "apt-get install nftables",
     )  # fmt: skip
     assert "the daemon will set it" in found["sysctls"].text
     on(FORK_V3, monkeypatch)
@@ -511,7 +511,7 @@ def test_fullnat_kernels_forward_by_themselves_and_damage_ipv6(
     six = replace(nat, fullnat=frozenset({Family.INET6}))
     (found,) = doctor_kernel.sysctls(doctor_kernel.of_dialect(six), tmp_path)
     assert (found.verdict, found.command) == (
-        Verdict.PROBLEM, "sysctl -w net.ipv4.vs.csum_offload=0",
+        Grade.PROBLEM, "sysctl -w net.ipv4.vs.csum_offload=0",
     )  # fmt: skip
 
 
@@ -522,12 +522,12 @@ def test_nft_is_missed_where_the_router_needs_it(
     on(MAINLINE, monkeypatch)
     found = of_kernel(here, Needs(given=True, firewall=True))
     assert (found["nft"].verdict, found["nft"].command) == (
-        Verdict.PROBLEM, "apt-get install nftables",
+        Grade.PROBLEM, "apt-get install nftables",
     )  # fmt: skip
     assert "no_accept" in found["nft"].text
     on(FORK_V3, monkeypatch)
     found = of_kernel(here, Needs(given=True, firewall=True))
-    assert (found["nft"].verdict, found["nft"].command) == (Verdict.WARNING, "")
+    assert (found["nft"].verdict, found["nft"].command) == (Grade.WARNING, "")
 
 
 @pytest.mark.parametrize(
@@ -548,17 +548,17 @@ def test_conntrack_has_room_or_not(tmp_path: Path) -> None:
     folder = tmp_path / "net/netfilter"
     folder.mkdir(parents=True)
 
-    def room(count: int, limit: int, wanted: int = 0) -> Verdict:
+    def room(count: int, limit: int, wanted: int = 0) -> Grade:
         (folder / "nf_conntrack_count").write_text(f"{count}\n")
         (folder / "nf_conntrack_max").write_text(f"{limit}\n")
         return only(list(doctor_kernel.conntrack(Needs(connections=wanted), tmp_path))).verdict
 
-    assert room(10, 1000) is Verdict.OK
-    assert room(800, 1000) is Verdict.PROBLEM
-    assert room(10, 1000, 5000) is Verdict.WARNING
-    assert room(10, 0, 5000) is Verdict.OK, "0 is no limit"
-    assert room(32768, 65536, 258048) is Verdict.WARNING
-    assert room(10, 65536, 258048) is Verdict.OK, "a fresh machine of 2 GiB with the README's file"
+    assert room(10, 1000) is Grade.OK
+    assert room(800, 1000) is Grade.PROBLEM
+    assert room(10, 1000, 5000) is Grade.WARNING
+    assert room(10, 0, 5000) is Grade.OK, "0 is no limit"
+    assert room(32768, 65536, 258048) is Grade.WARNING
+    assert room(10, 65536, 258048) is Grade.OK, "a fresh machine of 2 GiB with the README's file"
     (fresh,) = doctor_kernel.conntrack(Needs(connections=258048), tmp_path)
     assert fresh.text.startswith("10 of 65536 connections, enough for 546 short ones a second")
 
@@ -572,7 +572,7 @@ def test_what_is_built_into_the_kernel_is_there() -> None:
 
 def test_slow_clocks_are_reported(tmp_path: Path) -> None:
     (tmp_path / "current_clocksource").write_text("hpet\n")
-    assert only(list(doctor_kernel.clock(tmp_path))).verdict is Verdict.WARNING
+    assert only(list(doctor_kernel.clock(tmp_path))).verdict is Grade.WARNING
 
 
 UNMANAGED = "no network manager removes addresses from eth0"
@@ -624,7 +624,7 @@ def test_network_manager_is_reported_where_it_manages(here: Namespace, tmp_path:
     state.parent.mkdir(parents=True)
     state.write_text("[device]\nmanaged=true\n")
     found = only(list(doctor_net.managers(NEEDS, network, ["NetworkManager"], tmp_path)))
-    assert (found.verdict, found.command) == (Verdict.OK, "nmcli device set eth0 managed no")
+    assert (found.verdict, found.command) == (Grade.OK, "nmcli device set eth0 managed no")
     state.write_text("[device]\nmanaged=false\n")
     found = only(list(doctor_net.managers(NEEDS, network, ["NetworkManager"], tmp_path)))
     assert found.text == UNMANAGED
@@ -645,14 +645,14 @@ def test_what_a_dead_daemon_left_is_found_and_cleaned_up(here: Namespace, tmp_pa
         daemon.start()
         daemon.wait_for("vrrp_state_changed", new="MASTER")
         found = only(ask(here, left))
-        assert (found.topic, found.verdict) == ("daemon", Verdict.OK)
+        assert (found.topic, found.verdict) == ("daemon", Grade.OK)
         busy = here.run(
             [sys.executable, "-m", "lvskeeper", "cleanup", "--run-dir", str(run_dir)], check=False
         )
         assert (busy.returncode, "another lvskeeper" in busy.stderr) == (6, True)
     assert "192.0.2.100" in addresses()
     found = only(ask(here, left))
-    assert (found.topic, found.verdict) == ("leftovers", Verdict.WARNING)
+    assert (found.topic, found.verdict) == ("leftovers", Grade.WARNING)
     assert found.command == f"lvskeeper cleanup --run-dir {run_dir}"
     here.run([sys.executable, "-m", *found.command.split()])
     assert "192.0.2.100" not in addresses()
@@ -665,7 +665,7 @@ def test_our_tables_without_a_daemon_are_reported(here: Namespace, tmp_path: Pat
     found = only(ask(here, lambda: leftovers(tmp_path)))
     assert found.text.endswith("still has table inet lvskeeper_vrrp")
     here.run([sys.executable, "-m", *found.command.split()])
-    assert only(ask(here, lambda: leftovers(tmp_path))).verdict is Verdict.OK
+    assert only(ask(here, lambda: leftovers(tmp_path))).verdict is Grade.OK
 
 
 def test_cleanup_leaves_the_tables_of_a_daemon_with_another_folder(
@@ -724,8 +724,8 @@ def test_without_privileges_it_says_which_are_missing(here: Namespace, tmp_path:
 
 def test_the_screen_has_a_line_and_a_command_a_finding() -> None:
     text = render([
-        Finding("clock", Verdict.OK, "fine"),
-        Finding("rp_filter", Verdict.PROBLEM, "strict", "sysctl -w x=2"),
+        Finding("clock", Grade.OK, "fine"),
+        Finding("rp_filter", Grade.PROBLEM, "strict", "sysctl -w x=2"),
     ])  # fmt: skip
     assert text.splitlines() == [
         "ok       clock      fine",

@@ -6,7 +6,7 @@ from support.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.doctor.findings import Verdict
+from lvskeeper.doctor.findings import Grade
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.units import parse_address
@@ -34,7 +34,7 @@ def examine(name, **settings):
 
 
 def test_the_daemon_sets_what_plain_nat_needs():
-    assert examine("firewalld") == (Verdict.OK, "")
+    assert examine("firewalld") == (Grade.OK, "")
 
 
 @pytest.mark.parametrize(
@@ -48,10 +48,10 @@ def test_the_daemon_sets_what_plain_nat_needs():
     ],
 )
 def test_plain_nat_where_the_daemon_may_not(settings, command):
-    assert examine("firewalld", **settings) == (Verdict.PROBLEM, command)
+    assert examine("firewalld", **settings) == (Grade.PROBLEM, command)
 
 
 def test_a_rule_that_only_the_administrator_can_change():
     verdict, command = examine("Docker")
-    assert verdict is Verdict.PROBLEM
+    assert verdict is Grade.PROBLEM
     assert command.startswith("iptables -I DOCKER-USER")

@@ -7,7 +7,7 @@ import pytest
 
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.doctor import kernel as doctor_kernel
-from lvskeeper.doctor.findings import Needs, Verdict
+from lvskeeper.doctor.findings import Grade, Needs
 
 pytestmark = pytest.mark.ipvs
 
@@ -22,10 +22,10 @@ def nothing_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_modules_that_can_be_loaded_are_no_warning() -> None:
     (found,) = doctor_kernel.modules(NEEDS)
-    assert found.verdict is Verdict.OK
+    assert found.verdict is Grade.OK
     assert found.text.startswith("ip_vs, ip_vs_wlc: not loaded yet")
     (found,) = doctor_kernel.modules(replace(NEEDS, schedulers=("fastest",)))
-    assert found.verdict is Verdict.PROBLEM
+    assert found.verdict is Grade.PROBLEM
 
 
 def test_the_sysctls_of_ip_vs_are_missed_only_if_the_daemon_does_not_set_them(
@@ -35,6 +35,6 @@ def test_the_sysctls_of_ip_vs_are_missed_only_if_the_daemon_does_not_set_them(
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text("1\n")
     (found,) = doctor_kernel.sysctls(NEEDS, tmp_path)
-    assert found.verdict is Verdict.OK
+    assert found.verdict is Grade.OK
     (found,) = doctor_kernel.sysctls(replace(NEEDS, manages_sysctls=False), tmp_path)
-    assert (found.verdict, found.command) == (Verdict.WARNING, "modprobe ip_vs")
+    assert (found.verdict, found.command) == (Grade.WARNING, "modprobe ip_vs")

@@ -6,7 +6,7 @@ from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.service import parse_service
 from lvskeeper.daemon.director.checks.file_budget import WANTED_FILES
-from lvskeeper.doctor.findings import Needs, Verdict
+from lvskeeper.doctor.findings import Grade, Needs
 from lvskeeper.doctor.kept_connections import kept_connections
 
 
@@ -22,13 +22,13 @@ def found(keyword, limit):
 
 def test_urls_and_virtual_servers_share_a_connection():
     (finding,) = found("keep_connection", 65536)
-    assert finding.verdict is Verdict.OK
+    assert finding.verdict is Grade.OK
     assert finding.text.startswith("they keep 100 connections open, in about")
     assert finding.text.endswith("there are descriptors for 16384")
 
 
 def test_a_low_limit_is_a_warning_only_with_the_keyword():
     (finding,) = found("keep_connection", 1024)
-    assert finding.verdict is Verdict.WARNING
+    assert finding.verdict is Grade.WARNING
     assert f"LimitNOFILE={WANTED_FILES}" in finding.command
     assert not found("", 1024)

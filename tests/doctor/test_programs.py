@@ -7,7 +7,7 @@ from support.toa import NEEDS_PROGRAMS
 
 from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.doctor.findings import Needs, Verdict
+from lvskeeper.doctor.findings import Grade, Needs
 from lvskeeper.doctor.programs import programs
 from lvskeeper.kernel.bpf import libbpf
 
@@ -24,13 +24,13 @@ def test_the_kernel_is_asked_only_if_a_server_needs_it() -> None:
     assert not list(programs(needs()))
     assert not list(programs(needs(toa=254, native=True)))
     (found,) = programs(needs(toa=254))
-    assert (found.topic, found.verdict) == ("toa", Verdict.OK)
+    assert (found.topic, found.verdict) == ("toa", Grade.OK)
 
 
 @pytest.mark.root
 def test_what_is_missing_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(libbpf, "PROGRAMS", Path("/nowhere"))
     toa, header = programs(needs(toa=254, proxy_protocol=True))
-    assert (toa.verdict, header.verdict) == (Verdict.WARNING, Verdict.PROBLEM)
+    assert (toa.verdict, header.verdict) == (Grade.WARNING, Grade.PROBLEM)
     assert "not compiled" in toa.text
     assert "clang" in toa.command

@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.doctor.findings import Verdict, carried
+from lvskeeper.doctor.findings import Grade, carried
 from lvskeeper.observe.views.director import StateSyncView
 
 HEALTHY = StateSyncView(
@@ -14,19 +14,19 @@ HEALTHY = StateSyncView(
 
 def test_a_pair_that_would_keep_connections_is_well() -> None:
     finding = carried(HEALTHY)
-    assert finding.verdict is Verdict.OK
+    assert finding.verdict is Grade.OK
     assert "8123 own connections, 12 received from the peer" in finding.text
 
 
 def test_a_pair_that_would_cut_connections_is_reported_with_the_reasons() -> None:
     doubts = ("nothing comes from the peer's conntrackd", "messages failed")
     finding = carried(replace(HEALTHY, keeps=False, doubts=doubts))
-    assert finding.verdict is Verdict.WARNING
+    assert finding.verdict is Grade.WARNING
     assert "; ".join(doubts) in finding.text
     assert finding.command == "lvskeeper status sync -o wide"
 
 
 def test_what_is_not_known_yet_is_not_taken_for_well() -> None:
     finding = carried(replace(HEALTHY, keeps=None))
-    assert finding.verdict is Verdict.WARNING
+    assert finding.verdict is Grade.WARNING
     assert "not known yet" in finding.text

@@ -14,7 +14,7 @@ from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.doctor import virtual_addresses
-from lvskeeper.doctor.findings import Finding, Needs, Verdict
+from lvskeeper.doctor.findings import Finding, Grade, Needs
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.network.addresses import Network, read_network
@@ -68,7 +68,7 @@ def hosts() -> Iterator[tuple[Namespace, Namespace]]:
 Check = Callable[[Needs, Network], Iterator[Finding]]
 
 
-def found(check: Check, text: str) -> list[tuple[Verdict, str, str]]:
+def found(check: Check, text: str) -> list[tuple[Grade, str, str]]:
     return [
         (one.verdict, one.text, one.command)
         for one in check(needs(text), asyncio.run(read_network()))
@@ -82,11 +82,11 @@ def test_an_address_of_a_virtual_server_that_is_on_no_interface(
     text = service("198.51.100.1") + service("198.51.100.2") + service("198.51.100.3")
     here.ip("addr add 198.51.100.1/32 dev lo", "route add local 198.51.100.2/32 dev lo")
     ((verdict, message, command),) = found(virtual_addresses.services, text)
-    assert verdict is Verdict.PROBLEM
+    assert verdict is Grade.PROBLEM
     assert "clients cannot reach virtual server tcp 198.51.100.3:80" in message
     run(command.replace("INTERFACE", "lo"))
     ((verdict, _, _),) = found(virtual_addresses.services, text)
-    assert verdict is Verdict.OK
+    assert verdict is Grade.OK
 
 
 @pytest.mark.usefixtures("hosts")
@@ -99,7 +99,7 @@ def test_announced_addresses_need_a_routing_daemon() -> None:
     ((verdict, message, _),) = found(
         lambda needs, _: virtual_addresses.announced(needs, {"zebra"}), service(VIP4, "announce")
     )
-    assert verdict is Verdict.PROBLEM
+    assert verdict is Grade.PROBLEM
     assert "no routing daemon runs here" in message
     assert not list(virtual_addresses.announced(Needs(announces=True), {"zebra", "bgpd"}))
     assert not list(virtual_addresses.announced(Needs(), {}))
@@ -109,7 +109,7 @@ def test_announced_addresses_need_a_routing_daemon() -> None:
 def test_an_own_address_among_the_unicast_peers() -> None:
     text = instance("unicast_peer {", "192.0.2.1", "192.0.2.2", "}")
     ((verdict, message, command),) = found(virtual_addresses.peers, text)
-    assert verdict is Verdict.WARNING
+    assert verdict is Grade.WARNING
     assert f"has this machine's own address 192.0.2.1 ({DEVICE})" in message
     assert "unicast_peer of web" in command
 
@@ -122,7 +122,7 @@ def test_a_virtual_address_that_answers_no_ping(
     text = f"global_defs {{\n  vrrp_strict\n  vrrp_version {version}\n}}\n"
     text += instance(version=version)
     ((verdict, message, command),) = found(virtual_addresses.silent, text)
-    assert verdict is Verdict.WARNING
+    assert verdict is Grade.WARNING
     assert f"{VIP4} of web: there will be no response to ping" in message
     assert cure in command
 
@@ -146,12 +146,12 @@ def test_a_virtual_address_on_both_directors(hosts: tuple[Namespace, Namespace])
         return virtual_addresses.holders(given, network, 3.0)
 
     for host in (here, there):
-        assert [verdict for verdict, _, _ in found(holders, text)] == [Verdict.OK]
+        assert [verdict for verdict, _, _ in found(holders, text)] == [Grade.OK]
         host.ip(f"addr add {VIP4}/32 dev {DEVICE}", f"addr add {VIP6}/128 dev {DEVICE} nodad")
     mac = there.run(["cat", f"/sys/class/net/{DEVICE}/address"]).stdout.strip()
     assert [(verdict, message) for verdict, message, _ in found(holders, text)] == [
         (
-            Verdict.PROBLEM,
+            Grade.PROBLEM,
             f"{vip} is on several hosts of {DEVICE}: this machine ({DEVICE}) and {mac}",
         )
         for vip in (VIP4, VIP6)
@@ -169,11 +169,11 @@ def test_a_local_address_that_another_director_has(hosts: tuple[Namespace, Names
     def holders(given: Needs, network: Network) -> Iterator[Finding]:
         return virtual_addresses.holders(given, network, 3.0)
 
-    assert [verdict for verdict, _, _ in found(holders, pool + service)] == [Verdict.OK]
+    assert [verdict for verdict, _, _ in found(holders, pool + service)] == [Grade.OK]
     there.ip(f"addr add {VIP4}/32 dev {DEVICE}")
     mac = there.run(["cat", f"/sys/class/net/{DEVICE}/address"]).stdout.strip()
     ((verdict, message, command),) = found(holders, pool + service)
-    assert verdict is Verdict.PROBLEM
+    assert verdict is Grade.PROBLEM
     assert message == f"{VIP4} is on another host of {DEVICE}, too: {mac}"
     assert "virtual_ipaddress_excluded" in command
 

@@ -31,7 +31,7 @@ from support.waiting import wait_until
 from lvskeeper.cli.client import Client
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
-from lvskeeper.doctor.findings import Verdict
+from lvskeeper.doctor.findings import Grade
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.kernel.ipvs.proc import count_packets
@@ -94,7 +94,7 @@ class Site:
         """Return the commands that `doctor` gives for the services that clients ask."""
         spec = read_director(load_file(str(self.daemon.file)).spec)
         found = inside(self.lab.director.name, lambda: list(firewalls(needs_of(spec, None))))
-        problems = [one for one in found if one.verdict is Verdict.PROBLEM]
+        problems = [one for one in found if one.verdict is Grade.PROBLEM]
         return {one.command for one in problems if f"tcp {VIPS4[0][:-1]}" in one.text}
 
     def until_blocked(self, expected: set[str]) -> dict[str, str]:

@@ -56,7 +56,7 @@ def run(args: argparse.Namespace) -> int:
     parts = _needs(args, host, named=named)
     if parts is None:
         return ExitStatus.CONFIG
-    from lvskeeper.doctor.findings import Verdict, ok, render
+    from lvskeeper.doctor.findings import Grade, ok, render
     from lvskeeper.doctor.needs import examine
     from lvskeeper.kernel.system.namespace import inside_ipvs_namespace
 
@@ -79,9 +79,9 @@ def run(args: argparse.Namespace) -> int:
     else:
         print(render(findings, colors=use_colors()))
     verdicts = {finding.verdict for finding in findings}
-    if Verdict.PROBLEM in verdicts:
+    if Grade.PROBLEM in verdicts:
         return ExitStatus.UNSUPPORTED
-    return ExitStatus.ATTENTION if Verdict.WARNING in verdicts else ExitStatus.OK
+    return ExitStatus.ATTENTION if Grade.WARNING in verdicts else ExitStatus.OK
 
 
 def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":

@@ -43,7 +43,7 @@ def split_command(command_line: str) -> tuple[str, ...]:
     ``\xHH``, ``\NNN`` and ``\cX`` work everywhere. Raises :class:`BadValueError` if a quote is not
     closed.
     """
-    argv = tuple(word.text for word in _words(_PIECE.finditer(command_line)))
+    argv = tuple(word.text for word in _join_pieces(_PIECE.finditer(command_line)))
     if any("\0" in word for word in argv):
         raise BadValueError(1, "a command cannot contain a NUL character")
     return argv
@@ -55,10 +55,10 @@ def keepalived_words(line: str, start: int = 0, *, until_brace: bool = False) ->
     An escape with a number is one byte; bytes above 127 are in the form of ``surrogateescape``.
     """
     pieces = _KEEPALIVED_PIECE.finditer(line, start)
-    return [*_words(pieces, as_bytes=True, until_brace=until_brace)]
+    return [*_join_pieces(pieces, as_bytes=True, until_brace=until_brace)]
 
 
-def _words(
+def _join_pieces(
     pieces: Iterable[re.Match[str]], *, as_bytes: bool = False, until_brace: bool = False
 ) -> Iterator[Word]:
     parts: list[str] = []

@@ -73,14 +73,14 @@ def field_values(left: Any, packet: Packet) -> frozenset[Any] | None:
 
 
 def _masked(flag: str | int, mask: Any) -> str | int:
-    return flag if flag in _words(mask) else 0
+    return flag if flag in _flag_names(mask) else 0
 
 
-def _words(mask: Any) -> list[Any]:
+def _flag_names(mask: Any) -> list[Any]:
     """Return the flags of a mask, which versions of nft list in different forms."""
     match mask:
         case {"|": parts} | list(parts):
-            return [word for part in parts for word in _words(part)]
+            return [word for part in parts for word in _flag_names(part)]
         case _:
             return [mask]
 

@@ -57,7 +57,7 @@ class Symptom(Enum):
 
 
 @final
-class Suspicion(Struct):
+class UnansweredTraffic(Struct):
     """The traffic of a real server since its last sign of life."""
 
     base: Traffic
@@ -122,7 +122,7 @@ class SilenceDetector(Generic[K]):
     """Follows the counters of real servers; only those under suspicion take memory."""
 
     def __init__(self) -> None:
-        self._suspects: dict[K, Suspicion] = {}
+        self._suspects: dict[K, UnansweredTraffic] = {}
 
     @property
     def suspects(self) -> Collection[K]:
@@ -156,7 +156,7 @@ class SilenceDetector(Generic[K]):
             return False
         found = self._suspects.get(key)
         if found is None or replied != found.replied:
-            found = self._suspects[key] = Suspicion(before, now, replied, streams)
+            found = self._suspects[key] = UnansweredTraffic(before, now, replied, streams)
         found.total, found.last = after, now
         found.updates += 1
         return False
@@ -167,8 +167,8 @@ class SilenceDetector(Generic[K]):
 
     def candidates(self, now: float) -> Iterator[K]:
         """Yield the real servers for which :meth:`on_clients` must decide."""
-        for key, suspicion in self._suspects.items():
-            if suspicion.needs_clients and not suspicion.several and suspicion.symptom(now):
+        for key, unanswered in self._suspects.items():
+            if unanswered.needs_clients and not unanswered.several and unanswered.symptom(now):
                 yield key
 
     def on_clients(self, key: K, *, several: bool) -> None:
@@ -182,15 +182,15 @@ class SilenceDetector(Generic[K]):
         """Return all real servers that leave their clients without a reply."""
         for key in [
             key
-            for key, suspicion in self._suspects.items()
-            if now - suspicion.last > VERDICT_TIMEOUT
+            for key, unanswered in self._suspects.items()
+            if now - unanswered.last > VERDICT_TIMEOUT
         ]:
             del self._suspects[key]
         return {
-            key: Found(symptom, suspicion.since, suspicion.new)
-            for key, suspicion in self._suspects.items()
-            if (suspicion.several or not suspicion.needs_clients)
-            and (symptom := suspicion.symptom(now))
+            key: Found(symptom, unanswered.since, unanswered.new)
+            for key, unanswered in self._suspects.items()
+            if (unanswered.several or not unanswered.needs_clients)
+            and (symptom := unanswered.symptom(now))
         }
 
 

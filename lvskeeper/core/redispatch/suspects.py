@@ -28,7 +28,7 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.budget import MAX_PAUSE, WINDOW, Budget, Scope, is_frequent
 from lvskeeper.core.redispatch.probe_state import MIN_ANSWER_TIMEOUT, Probe, ProbeState, Target
 from lvskeeper.core.redispatch.rules import PENDING_TIMEOUT
-from lvskeeper.core.redispatch.weights import Suspicion
+from lvskeeper.core.redispatch.weights import ProbeFailure
 from lvskeeper.units import Address
 
 ACK_TIMEOUT: Final = 0.25
@@ -75,7 +75,7 @@ class Servers(Protocol):
 class Failure(Struct, gc=False):
     """A target from its first failed probe until it answers again."""
 
-    suspicion: Suspicion
+    suspicion: ProbeFailure
     checkers: tuple[Checker, ...]
     """The checks that connect to its port."""
     tried: float
@@ -92,7 +92,7 @@ class Suspects:
         self.states: dict[Target, ProbeState] = {}
         self.failing: dict[Target, Failure] = {}
         """The unresponsive targets, and those that have since gone down or got a trial."""
-        self.unresponsive: dict[Target, Suspicion] = {}
+        self.unresponsive: dict[Target, ProbeFailure] = {}
         self.changes = 0
         """How often :attr:`unresponsive` has changed. These four are for reading only."""
         self._servers = servers
@@ -160,7 +160,7 @@ class Suspects:
         state = self.states.setdefault(target, ProbeState())
         if self._budget(target).admits_reconnect(now):
             self._reconnects.add(target.server.address)
-        suspicion = Suspicion(now, _REFUSES, refuses=True)
+        suspicion = ProbeFailure(now, _REFUSES, refuses=True)
         if elsewhere:
             return target not in self.failing and self._on_client(target, suspicion, is_sure=False)
         state.refused = now
@@ -168,7 +168,7 @@ class Suspects:
             self._suspect(target, self.failing[target], now)
         return self._on_client(target, suspicion, is_sure=state.has_failed_lately(now))
 
-    def _on_client(self, target: Target, suspicion: Suspicion, *, is_sure: bool) -> bool:
+    def _on_client(self, target: Target, suspicion: ProbeFailure, *, is_sure: bool) -> bool:
         """Note that a client has failed; *is_sure* says whether that can stand in for a probe."""
         now = suspicion.since
         if target in self.unresponsive or target in self._running or target in self._first:
@@ -221,7 +221,7 @@ class Suspects:
         refuses = state.refused > since - _TICK
         # One client is not enough: the server may limit it, and have no others in that moment.
         is_sure = client != first and (refuses or now - since >= NO_PROBE_SILENCE)
-        suspicion = Suspicion(now, _REFUSES if refuses else "it answers no client", refuses)
+        suspicion = ProbeFailure(now, _REFUSES if refuses else "it answers no client", refuses)
         self._on_client(target, suspicion, is_sure=is_sure or state.has_failed_lately(now))
 
     def _is_overdue(self, target: Target, sent: float, now: float, *, direct: bool) -> bool:
@@ -382,13 +382,13 @@ class Suspects:
             if not self._has_answered(target):
                 self._repeat_in_advance(target, state, now)
                 return
-            failure = self._begin_failure(target, Suspicion(now, state.failure))
+            failure = self._begin_failure(target, ProbeFailure(now, state.failure))
         state.failed = now
         failure.suspicion = failure.suspicion._replace(reason=state.failure, refuses=refuses)
         if self._servers.is_up(target):
             self._suspect(target, failure, now)
 
-    def _begin_failure(self, target: Target, suspicion: Suspicion) -> Failure:
+    def _begin_failure(self, target: Target, suspicion: ProbeFailure) -> Failure:
         self._just_failed.add(target)
         self._reconnects.add(target.server.address)  # or a check would pass, and end the failure
         checkers = self._checkers_of_port(target)

@@ -7,7 +7,7 @@ from lvskeeper.core.health.pool import Serving, Share
 from lvskeeper.core.ipvs.types import DestKey
 
 
-class Suspicion(NamedTuple):
+class ProbeFailure(NamedTuple):
     """How a real server fails its probes."""
 
     since: float
@@ -29,7 +29,7 @@ class Scheduling(NamedTuple):
     """The servers that the kernel may soon pass over, because of their connections."""
 
 
-def joined(known: Suspicion | None, new: Suspicion, port: int) -> Suspicion:
+def joined(known: ProbeFailure | None, new: ProbeFailure, port: int) -> ProbeFailure:
     """Return the suspicion of a server that fails at *port* too; 0 stands for all ports."""
     if known is not None and (not known.ports or port in known.ports):
         return known
@@ -43,7 +43,7 @@ def joined(known: Suspicion | None, new: Suspicion, port: int) -> Suspicion:
 
 def suspects_in(
     serving: Serving[DestKey],
-    unresponsive: Mapping[DestKey, Suspicion],
+    unresponsive: Mapping[DestKey, ProbeFailure],
     scheduling: Scheduling,
     port: int = 0,
 ) -> frozenset[DestKey]:
@@ -72,7 +72,7 @@ def suspects_in(
 
 def without_suspects(
     serving: Serving[DestKey],
-    unresponsive: Mapping[DestKey, Suspicion],
+    unresponsive: Mapping[DestKey, ProbeFailure],
     scheduling: Scheduling,
     port: int = 0,
 ) -> Serving[DestKey]:
@@ -90,7 +90,7 @@ def without_suspects(
     return Serving(tuple(shares), serving.sorry)
 
 
-def all_refuse(serving: Serving[DestKey], unresponsive: Mapping[DestKey, Suspicion]) -> bool:
+def all_refuse(serving: Serving[DestKey], unresponsive: Mapping[DestKey, ProbeFailure]) -> bool:
     """Return whether each server with a weight refuses the clients of all ports."""
     suspicions = [unresponsive.get(share.key) for share in serving.servers if share.weight]
     return all(

@@ -5,7 +5,7 @@ from typing import Final
 from lvskeeper.core.firewall.programs import Direction, Program, Traffic, command_for
 from lvskeeper.core.ipvs.types import Family, Protocol
 from lvskeeper.core.trace.path import Path
-from lvskeeper.core.trace.steps import TCP, Endpoint, Machine, Verdict
+from lvskeeper.core.trace.steps import TCP, Endpoint, Machine, RuleDrop
 from lvskeeper.units import Address, format_address
 
 CONNTRACK: Final = "sysctl -w net.netfilter.nf_conntrack_max=1048576"
@@ -72,7 +72,7 @@ def silent(path: Path) -> str:
 
 
 def firewall(
-    path: Path, verdict: Verdict, program: Program, machine: Machine, *, home: bool
+    path: Path, verdict: RuleDrop, program: Program, machine: Machine, *, home: bool
 ) -> str:
     """Return the command of *program* that lets the packet of *verdict* pass."""
     service = path.service
@@ -94,7 +94,7 @@ def firewall(
     return command_for(traffic, program, chain_path, zone=_zone(verdict))
 
 
-def _zone(verdict: Verdict) -> str:
+def _zone(verdict: RuleDrop) -> str:
     """Return the zone of firewalld that the packet came to, empty for other programs."""
     zones = (name for name in reversed(verdict.passed) if f"{name}_allow" in verdict.chains)
     names = (zone.removeprefix(_ZONE) for zone in zones if zone.startswith(_ZONE))

@@ -10,9 +10,9 @@ from lvskeeper.core.trace.steps import (
     Flag,
     IpvsConnection,
     Place,
+    RuleDrop,
     Step,
     TrackedConnection,
-    Verdict,
 )
 from lvskeeper.units import NO_ADDRESS, Address
 
@@ -48,7 +48,7 @@ class Connection:
         self.complete = protocol != TCP
         """Whether its first packet was seen."""
         self.steps: Final[list[Step]] = []
-        self.verdicts: Final[list[Verdict]] = []
+        self.verdicts: Final[list[RuleDrop]] = []
         self.entry: IpvsConnection | None = None
         self.tracked: TrackedConnection | None = None
 
@@ -104,7 +104,7 @@ class Connections:
         found.steps.append(step)
         found.last = max(found.last, step.at)
 
-    def add_verdict(self, verdict: Verdict) -> None:
+    def add_verdict(self, verdict: RuleDrop) -> None:
         """Add *verdict* to its connection."""
         ends = Ends(verdict.protocol, verdict.source, verdict.target)
         key = self._key(ends, 0, verdict.packet)

@@ -7,7 +7,7 @@ from lvskeeper.core.trace import advice
 from lvskeeper.core.trace.findings import Cause, Finding
 from lvskeeper.core.trace.own_rules import explain_own_rule
 from lvskeeper.core.trace.path import Path
-from lvskeeper.core.trace.steps import TCP, Endpoint, Flag, IcmpError, Machine, Step, Verdict
+from lvskeeper.core.trace.steps import TCP, Endpoint, Flag, IcmpError, Machine, RuleDrop, Step
 from lvskeeper.units import Address, format_address
 
 _RULES: Final = "nft_do_chain"
@@ -36,7 +36,7 @@ def name(step: Step | None) -> str:
     return "packet"
 
 
-def filtered(path: Path, verdict: Verdict, machine: Machine) -> Finding:
+def filtered(path: Path, verdict: RuleDrop, machine: Machine) -> Finding:
     """Explain a drop by a rule or policy of nftables."""
     program = owner_of(verdict.table, verdict.chain, verdict.chains)
     chain = f"chain {verdict.family} {verdict.table} {verdict.chain} ({program.value})"

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from lvskeeper.core.trace.steps import Verdict
+from lvskeeper.core.trace.steps import RuleDrop
 
 _HOLD: Final = "connections of before a take-over wait for the state of the other director"
 _SPARE: Final = "(raise the limit, or add the client to `no_track`)"
@@ -34,7 +34,7 @@ _REASONS: Final = (
 """A part of the rule or of the name of its table, the reason, and the remedy."""
 
 
-def explain_own_rule(verdict: Verdict) -> tuple[str, str]:
+def explain_own_rule(verdict: RuleDrop) -> tuple[str, str]:
     """Return why the rule dropped the packet, and the remedy; empty if it is unknown."""
     text = f"{verdict.table} {verdict.rule}"
     for sign, reason, remedy in _REASONS:

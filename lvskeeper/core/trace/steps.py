@@ -91,7 +91,7 @@ class Step(Struct, frozen=True):
 
 
 @final
-class Verdict(Struct, frozen=True):
+class RuleDrop(Struct, frozen=True):
     """A drop by a rule of nftables, or by the policy of a chain."""
 
     at: float

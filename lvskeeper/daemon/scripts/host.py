@@ -174,12 +174,12 @@ class _Host:
         self._staying: Final[dict[int, float]] = {}
         """Runs that may continue after the role has ended, and for how many seconds."""
         self._detached: Final[set[int]] = set()
-        self._over: Final = asyncio.Event()
+        self._role_gone: Final = asyncio.Event()
 
     async def serve(self) -> None:
         """Work until the role is gone, then end the remaining programs."""
         self._send(Ready())
-        await self._over.wait()
+        await self._role_gone.wait()
         for what in (signal.SIGTERM, signal.SIGKILL):
             ending = self._runs.keys() - self._staying.keys() - self._detached
             for number in ending & self._children.keys():
@@ -200,7 +200,7 @@ class _Host:
             await asyncio.wait(runs, timeout=limit)
 
     def _on_end(self) -> None:
-        self._over.set()
+        self._role_gone.set()
 
     def _on_packet(self, packet: bytes) -> None:
         message = self._decoder.decode(packet)

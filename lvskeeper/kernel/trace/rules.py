@@ -15,7 +15,7 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.fullnat.nft_parts import TABLE
-from lvskeeper.core.trace.steps import Endpoint, Flag, Place, Step, Verdict
+from lvskeeper.core.trace.steps import Endpoint, Flag, Place, RuleDrop, Step
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.monitor import Monitor, Overrun
 from lvskeeper.kernel.nft.client import Generation, refusal
@@ -47,7 +47,7 @@ _CONNTRACK: Final = Path("/proc/sys/net/netfilter/nf_conntrack_count")
 
 
 @final
-class Report(Struct, frozen=True):
+class TraceMessage(Struct, frozen=True):
     """A message of the kernel about a marked packet."""
 
     at: float
@@ -102,7 +102,7 @@ def reply_rules(table: str, client: Address) -> str:
 
 
 @final
-class RuleTrace(Monitor[Report]):
+class RuleTrace(Monitor[TraceMessage]):
     """Receives what rules do with the packets of a client.
 
     Raises :class:`OperatorError` if this kernel cannot mark packets.
@@ -137,14 +137,14 @@ class RuleTrace(Monitor[Report]):
         self._context.close()
         super().close()
 
-    def _read(self, data: bytes) -> Iterator[Report]:
+    def _read(self, data: bytes) -> Iterator[TraceMessage]:
         now = time.monotonic()
         for kind, _, start, end in messages(data):
             if kind != _TRACE:
                 continue
             found = attributes(data, start + FIRST, end)
             number = {name: int.from_bytes(value, "big") for name, value in found.items()}
-            yield Report(
+            yield TraceMessage(
                 now,
                 number.get(_ID, 0),
                 _FAMILIES.get(data[start + FIRST - 4], "?"),
@@ -171,7 +171,7 @@ class RuleReader:
         """The chains that each packet has passed in the present hook."""
         self._texts: Final[dict[tuple[str, str, str], dict[int, str]]] = {}
 
-    def read(self, reports: Iterable[Report | Overrun]) -> Iterator[Step | Verdict]:
+    def read(self, reports: Iterable[TraceMessage | Overrun]) -> Iterator[Step | RuleDrop]:
         """Yield what *reports* say about packets."""
         for report in reports:
             if isinstance(report, Overrun):
@@ -186,7 +186,7 @@ class RuleReader:
             if passed[-1:] != (report.chain,):
                 self._passed[report.packet] = passed = (*passed, report.chain)
             if report.dropped and not own and (headers := self._headers.get(report.packet)):
-                yield Verdict(
+                yield RuleDrop(
                     report.at,
                     headers.source,
                     headers.target,
@@ -202,7 +202,7 @@ class RuleReader:
                     report.packet,
                 )
 
-    def _step(self, report: Report, headers: Headers) -> Iterator[Step]:
+    def _step(self, report: TraceMessage, headers: Headers) -> Iterator[Step]:
         place = Place.SENT if report.chain == "last" else Place.RECEIVED
         if place is Place.RECEIVED and self._headers.get(report.packet) == headers:
             return  # an earlier chain has reported this packet
@@ -227,7 +227,7 @@ class RuleReader:
         except OSError:
             return ""
 
-    def _text_of(self, report: Report) -> str:
+    def _text_of(self, report: TraceMessage) -> str:
         """Return the text of a rule; nft lists the chain once."""
         place = report.family, report.table, report.chain
         if report.rule not in self._texts.get(place, {}):

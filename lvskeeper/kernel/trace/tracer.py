@@ -6,7 +6,7 @@ import time
 from typing import Final, Self, final
 
 from lvskeeper.core.trace.connections import Connections
-from lvskeeper.core.trace.steps import Machine, Step, Verdict
+from lvskeeper.core.trace.steps import Machine, RuleDrop, Step
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.packet_trace import PacketTrace
 from lvskeeper.kernel.trace.entries import read_conntrack, read_ipvs
@@ -67,19 +67,19 @@ class Tracer:
         """Whether any source reports packets."""
         return self._packets is not None or self._rules is not None
 
-    def read(self, seconds: float) -> list[Step | Verdict]:
+    def read(self, seconds: float) -> list[Step | RuleDrop]:
         """Return what the sources have reported; wait *seconds* for it at most."""
         sources = [tracer for tracer in (self._packets, self._rules) if tracer is not None]
         if select.select(sources, [], [], seconds)[0]:
             time.sleep(BATCH_DELAY)
-        news: list[Step | Verdict] = []
+        news: list[Step | RuleDrop] = []
         if self._packets is not None:
             news += self._packets.drain()
         if self._rules is not None:
             self._rules.mark_replies()
             found = self._rules.reader.read(self._rules.drain(BATCH))
             news += [
-                record for record in found if isinstance(record, Verdict) or self._packets is None
+                record for record in found if isinstance(record, RuleDrop) or self._packets is None
             ]
         return news
 

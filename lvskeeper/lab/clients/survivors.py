@@ -246,7 +246,7 @@ class Upload:
     def __init__(self, namespace: Namespace, address: str, port: int) -> None:
         self._socket = connect_in(namespace, address, port, TIMEOUT)
         self._socket.setblocking(False)
-        self._sent = self._right = self._mark = 0
+        self._sent = self._confirmed = self._mark = 0
         self._error = ""
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._send, daemon=True)
@@ -260,11 +260,11 @@ class Upload:
 
     def begin(self) -> None:
         """Count confirmed blocks from now on."""
-        self._mark = self._right
+        self._mark = self._confirmed
 
     def works(self) -> bool:
         """Return whether another block was confirmed, and none was wrong."""
-        return self._right > self._mark and not self._error
+        return self._confirmed > self._mark and not self._error
 
     def _send(self) -> None:
         while not self._stop.wait(UPLOAD_INTERVAL) and not self._error:
@@ -273,7 +273,7 @@ class Upload:
                     self._sent += self._socket.send(_pattern(self._sent, BLOCK))
                 with contextlib.suppress(BlockingIOError):
                     said = self._socket.recv(1 << 16)
-                    self._right += said.count(RIGHT)
+                    self._confirmed += said.count(RIGHT)
                     self._error = "" if said and WRONG not in said else "not what was sent"
             except OSError as error:
                 self._error = str(error)
@@ -289,7 +289,7 @@ class Datagrams:
         self._socket.connect((address, port))
         self._socket.setblocking(False)
         self._through: tuple[str, str, int] | None = None
-        self._right = self._wrong = False
+        self._answered = self._address_changed = False
         self._sent_at = 0.0
 
     def close(self) -> None:
@@ -299,16 +299,16 @@ class Datagrams:
     def begin(self) -> None:
         """Send a new datagram with the next :meth:`works`."""
         self._read()
-        self._right, self._sent_at = False, 0.0
+        self._answered, self._sent_at = False, 0.0
 
     def works(self) -> bool:
         """Return whether a response came since :meth:`begin`, and all had the same addresses."""
-        if not self._right and time.monotonic() - self._sent_at > RESEND_DELAY:
+        if not self._answered and time.monotonic() - self._sent_at > RESEND_DELAY:
             self._sent_at = time.monotonic()
             with contextlib.suppress(OSError):  # an ICMP error for an earlier datagram
                 self._socket.send(b"?\n")
         self._read()
-        return self._right and not self._wrong
+        return self._answered and not self._address_changed
 
     def _read(self) -> None:
         with contextlib.suppress(OSError):
@@ -316,7 +316,10 @@ class Datagrams:
                 page = json.loads(self._socket.recv(1 << 16).partition(b"\n")[0])
                 through = page["server"], page["peer"], page["port"]
                 self._through = self._through or through
-                self._right, self._wrong = True, self._wrong or through != self._through
+                self._answered, self._address_changed = (
+                    True,
+                    self._address_changed or through != self._through,
+                )
 
 
 Connection: TypeAlias = Chatty | Datagrams | Idle | Stream | Upload

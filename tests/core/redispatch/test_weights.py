@@ -4,8 +4,8 @@ import pytest
 
 from lvskeeper.core.health.pool import Serving, Share
 from lvskeeper.core.redispatch.weights import (
+    ProbeFailure,
     Scheduling,
-    Suspicion,
     all_refuse,
     is_nearly_full,
     joined,
@@ -13,8 +13,8 @@ from lvskeeper.core.redispatch.weights import (
     without_suspects,
 )
 
-SILENT = Suspicion(0.0, "no answer")
-REFUSES = Suspicion(0.0, "refused", refuses=True)
+SILENT = ProbeFailure(0.0, "no answer")
+REFUSES = ProbeFailure(0.0, "refused", refuses=True)
 RR = Scheduling("rr")
 
 

@@ -19,9 +19,9 @@ from lvskeeper.core.trace.steps import (
     IpvsConnection,
     Machine,
     Place,
+    RuleDrop,
     Step,
     TrackedConnection,
-    Verdict,
 )
 from lvskeeper.units import parse_address
 
@@ -87,9 +87,9 @@ def complaint(of: Step, kind: int, code: int, sender: str = "10.1.1.2") -> Step:
     return replace(of, place=Place.RECEIVED, error=error, client_port=0)
 
 
-def verdict(of: Step, chain: str, rule: str = "", **more: Any) -> Verdict:
+def verdict(of: Step, chain: str, rule: str = "", **more: Any) -> RuleDrop:
     family, table, name = chain.split()
-    return Verdict(0, of.source, of.target, of.protocol, family, table, name, rule, **more)
+    return RuleDrop(0, of.source, of.target, of.protocol, family, table, name, rule, **more)
 
 
 HANDSHAKE: Final = (received(), forwarded(), replied(), answered(), received(ACK), forwarded(ACK))
@@ -102,7 +102,7 @@ def follow(news: Iterable[Any]) -> Connections:
         match one:
             case Step():
                 connections.add(replace(one, at=float(number)))
-            case Verdict():
+            case RuleDrop():
                 connections.add_verdict(replace(one, at=float(number)))
             case IpvsConnection():
                 connections.enter(one)

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from lvskeeper.core.trace.steps import TCP, Endpoint, Flag, Place, Step, Verdict
-from lvskeeper.kernel.trace.rules import Headers, Report, RuleReader, read_headers
+from lvskeeper.core.trace.steps import TCP, Endpoint, Flag, Place, RuleDrop, Step
+from lvskeeper.kernel.trace.rules import Headers, RuleReader, TraceMessage, read_headers
 from lvskeeper.units import parse_address
 
 CLIENT = Endpoint(parse_address("192.0.2.10"), 40000)
@@ -11,9 +11,9 @@ SERVICE = Endpoint(parse_address("198.51.100.1"), 80)
 SYN = Headers(CLIENT, SERVICE, TCP, Flag.SYN, 60, 0)
 
 
-def report(table: str, chain: str, headers: Headers | None = None, **more: Any) -> Report:
+def report(table: str, chain: str, headers: Headers | None = None, **more: Any) -> TraceMessage:
     fields: dict[str, Any] = {"rule": 0, "dropped": False, "by_policy": False} | more
-    return Report(1.0, 7, "inet", table, chain, headers=headers, **fields)
+    return TraceMessage(1.0, 7, "inet", table, chain, headers=headers, **fields)
 
 
 def test_own_chains_show_where_a_packet_was() -> None:
@@ -37,7 +37,7 @@ def test_a_drop_has_the_chains_that_led_to_it() -> None:
         report("filter", "zone"),
         report("filter", "INPUT", dropped=True, by_policy=True),
     ]
-    (found,) = [one for one in reader.read(reports) if isinstance(one, Verdict)]
+    (found,) = [one for one in reader.read(reports) if isinstance(one, RuleDrop)]
     assert (found.table, found.chain, found.rule) == ("filter", "INPUT", "")
     assert found.passed == ("INPUT", "zone", "INPUT")
     assert (found.source, found.target) == (CLIENT, SERVICE)

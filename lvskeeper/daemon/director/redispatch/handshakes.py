@@ -18,9 +18,9 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.rules import TABLE, Table, Watched
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
-from lvskeeper.daemon.director.redispatch.moves import Moves
 from lvskeeper.daemon.director.redispatch.probing import Probing
-from lvskeeper.daemon.director.redispatch.uses import Uses
+from lvskeeper.daemon.director.redispatch.redispatcher import Redispatcher
+from lvskeeper.daemon.director.redispatch.target_index import TargetIndex
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError, for_operator
@@ -52,7 +52,7 @@ class Handshakes(Component):
         super().__init__(director)
         self._health = health
         self._probing = Probing(director, virtual_servers, health)
-        self._moves = Moves(director.emit, virtual_servers, self._probing, flush)
+        self._redispatcher = Redispatcher(director.emit, virtual_servers, self._probing, flush)
         self._table = SmallTable(TABLE, "watch the handshakes of clients")
         self._watched = Watched()
         self._watch: RefusalWatch | None = None
@@ -65,18 +65,18 @@ class Handshakes(Component):
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         native = self._director.client.traits.native_fullnat
-        uses = await asyncio.to_thread(Uses, spec, redispatch=not native)
+        index = await asyncio.to_thread(TargetIndex, spec, redispatch=not native)
         try:
-            await self._watch_for(uses.watched)
+            await self._watch_for(index.watched)
         except (OperatorError, OSError) as failure:
             await self._stop_watching()
-            await self._moves.follow(Uses(DirectorSpec()))
-            if uses.by_target:
+            await self._redispatcher.follow(TargetIndex(DirectorSpec()))
+            if index.by_target:
                 error = for_operator(failure)
                 message = f"`redispatch` does not work: {error.message}"
                 raise OperatorError(message, status=error.status, hint=error.hint) from failure
         else:
-            await self._moves.follow(uses)
+            await self._redispatcher.follow(index)
 
     async def _watch_for(self, watched: Watched) -> None:
         if self._watch is None and watched.reporting:
@@ -96,7 +96,7 @@ class Handshakes(Component):
 
     @override
     def jobs(self) -> Iterator[Job]:
-        update, probing = self._moves.update, self._probing
+        update, probing = self._redispatcher.update, self._probing
         yield Job("waiting clients", update, POLL_INTERVAL, wait=probing.is_needed.wait)
         # The pause joins the news of many servers that fail together.
         yield Job("suspects", update, share=1.0, longest=POLL_INTERVAL, wait=probing.news.wait)
@@ -122,6 +122,6 @@ class Handshakes(Component):
 
     @override
     async def close(self) -> None:
-        await self._moves.close()
+        await self._redispatcher.close()
         await self._probing.close()
         await self._stop_watching()

@@ -12,12 +12,12 @@ from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.probe_state import Target
 from lvskeeper.core.redispatch.suspects import Suspects
-from lvskeeper.core.redispatch.weights import Suspicion, all_refuse, joined
+from lvskeeper.core.redispatch.weights import ProbeFailure, all_refuse, joined
 from lvskeeper.daemon.director.base.component import Director
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.redispatch.probed_servers import ProbedServers
 from lvskeeper.daemon.director.redispatch.prober import Prober
-from lvskeeper.daemon.director.redispatch.uses import Use, Uses
+from lvskeeper.daemon.director.redispatch.target_index import PoolMember, TargetIndex
 from lvskeeper.daemon.director.services.virtual_servers import (
     MAX_MEASURED,
     VirtualServers,
@@ -48,7 +48,7 @@ class Probing:
         self._marks: Mapping[ForwardingPath, int] = {}
         self._changes = 0
         """The changes of the unresponsive servers that the virtual servers know of."""
-        self._by_name: dict[str, dict[DestKey, Suspicion]] = {}
+        self._by_name: dict[str, dict[DestKey, ProbeFailure]] = {}
         """The unresponsive servers of each virtual server that has one."""
         self._reported: dict[str, dict[int, frozenset[DestKey]]] = {}
         """The suspects among them, as :meth:`VirtualServerState.suspects` returns them."""
@@ -59,13 +59,13 @@ class Probing:
         self.is_needed: Final = asyncio.Event()
         """Set while :meth:`update` must run regularly."""
 
-    def follow(self, uses: Uses) -> None:
+    def follow(self, index: TargetIndex) -> None:
         """Continue with the servers of a new configuration."""
-        self._servers.uses = uses
-        for target in self.suspects.follow(uses.by_target, uses.exists, time.monotonic()):
+        self._servers.index = index
+        for target in self.suspects.follow(index.by_target, index.exists, time.monotonic()):
             assert self._prober is not None
             self._prober.cancel(target)
-        if uses.by_target or self._reported:
+        if index.by_target or self._reported:
             self.news.set()
 
     def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
@@ -82,14 +82,14 @@ class Probing:
 
     def on_refusal(self, server: DestKey) -> None:
         """Probe *server* if the budget allows, because it has refused a client."""
-        now, uses = time.monotonic(), self._servers.uses
-        for target, elsewhere in uses.refusing(server).items():
+        now, index = time.monotonic(), self._servers.index
+        for target, elsewhere in index.refusing(server).items():
             if self.suspects.on_refusal(target, now, elsewhere=elsewhere):
                 self._health.tally.after_refusals += 1
                 self._emit(ClientRefused(format_address(server.address)))
-                for use in uses.of_target(target):
-                    if (virtual := self._virtual_servers.get(use.virtual)) is not None:
-                        virtual.redispatch.refused[use.key] = now
+                for member in index.of_target(target):
+                    if (virtual := self._virtual_servers.get(member.virtual)) is not None:
+                        virtual.redispatch.refused[member.key] = now
         self._start_probes()
 
     def on_health(self, name: str, effects: Iterable[PoolEffect[DestKey]]) -> None:
@@ -117,23 +117,23 @@ class Probing:
             news = True
         news |= self._mark_suspects(now, all_of_them=news)
         self._start_checks()
-        needed = self._servers.uses.by_target or self.suspects.failing or self._reported
+        needed = self._servers.index.by_target or self.suspects.failing or self._reported
         (self.is_needed.set if needed else self.is_needed.clear)()
         return news
 
-    def is_suspect(self, use: Use) -> bool:
-        """Return whether the server of *use* is a suspect at its port."""
-        suspects = self._reported.get(use.virtual, {})
-        return use.key in suspects.get(use.port, suspects.get(0, ()))
+    def is_suspect(self, member: PoolMember) -> bool:
+        """Return whether the server of *member* is a suspect at its port."""
+        suspects = self._reported.get(member.virtual, {})
+        return member.key in suspects.get(member.port, suspects.get(0, ()))
 
-    def out_of_service(self, uses: list[Use]) -> Use | None:
-        """Return one of *uses* if the clients that wait for their server should leave it."""
-        if suspect := next(filter(self.is_suspect, uses), None):
+    def out_of_service(self, members: list[PoolMember]) -> PoolMember | None:
+        """Return one of *members* if the clients that wait for their server should leave it."""
+        if suspect := next(filter(self.is_suspect, members), None):
             return suspect
-        return uses[0] if uses and all(map(self._servers.is_down, uses)) else None
+        return members[0] if members and all(map(self._servers.is_down, members)) else None
 
     def _targets(self, virtual: VirtualServerState, key: DestKey) -> Iterable[Target]:
-        return self._servers.uses.targets_of(virtual.spec.name, key)
+        return self._servers.index.targets_of(virtual.spec.name, key)
 
     def _start_probes(self) -> None:
         if addresses := self.suspects.take_reconnects():
@@ -171,22 +171,22 @@ class Probing:
             return
         if reason and target in self.suspects.failing:
             return  # it has answered a check
-        for use in self._servers.uses.by_target.get(target, ()):
-            if (virtual := self._virtual_servers.get(use.virtual)) is None:
+        for member in self._servers.index.by_target.get(target, ()):
+            if (virtual := self._virtual_servers.get(member.virtual)) is None:
                 continue
             unprobed = virtual.redispatch.unprobed
-            if reason and use.key not in unprobed:
-                self._emit(events.RealServerUnprobed(use.virtual, str(use.key), reason))
-            unprobed[use.key] = reason
+            if reason and member.key not in unprobed:
+                self._emit(events.RealServerUnprobed(member.virtual, str(member.key), reason))
+            unprobed[member.key] = reason
 
     def _find_unresponsive(self) -> None:
-        uses = self._servers.uses
+        index = self._servers.index
         self._changes, self._by_name = self.suspects.changes, {}
         for target, suspicion in self.suspects.unresponsive.items():
-            for use in uses.of_target(target):
-                if suspicion.refuses or uses.moves_clients(use):
-                    servers = self._by_name.setdefault(use.virtual, {})
-                    servers[use.key] = joined(servers.get(use.key), suspicion, use.port)
+            for member in index.of_target(target):
+                if suspicion.refuses or index.moves_clients(member):
+                    servers = self._by_name.setdefault(member.virtual, {})
+                    servers[member.key] = joined(servers.get(member.key), suspicion, member.port)
 
     def _mark_suspects(self, now: float, *, all_of_them: bool) -> bool:
         """Pass the unresponsive servers to their virtual servers; return whether suspects change.

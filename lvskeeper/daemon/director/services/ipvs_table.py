@@ -135,7 +135,7 @@ class IpvsTable:
         self._parts: list[list[ServiceKey]] = []
         """What the next drift checks read."""
         self._rounds = cycle(range(QUIET_ROUNDS))
-        self._right: dict[ServiceKey, _Hashes] = {}
+        self._verified_hashes: dict[ServiceKey, _Hashes] = {}
         """The hashes of the last dump of each service whose real servers were as desired."""
         self.blocked: Mapping[str, Mapping[DestKey, str]] = {}
         """By virtual server: the real servers that this director keeps clients from, and why."""
@@ -213,7 +213,7 @@ class IpvsTable:
                 rendered = replace(rendered, ordered=False)
             self._desired[key] = rendered
             self._removing.discard(key)
-            self._right.pop(key, None)
+            self._verified_hashes.pop(key, None)
 
     def forget(self, keys: Iterable[ServiceKey]) -> None:
         """Schedule the removal of *keys*, which must be owned; :meth:`sync` applies it."""
@@ -223,7 +223,7 @@ class IpvsTable:
         self._rejected.forget(removed)
         for key in removed:
             self._desired.pop(key, None)
-            self._right.pop(key, None)
+            self._verified_hashes.pop(key, None)
 
     async def read(
         self,
@@ -265,16 +265,16 @@ class IpvsTable:
     ) -> Outcome:
         actual = await self.read(chosen, services)
         operations = await self._compare(chosen, actual)
-        done = await self._carry_out(chosen, operations, patient=not everything)
+        done = await self._carry_out(chosen, operations, respect_backoff=not everything)
         kinds = {_KINDS[kind]: count for kind, count in Counter(map(type, done.sent)).items()}
         if everything and not done.failures:
             self._removing -= chosen - actual.keys()
             # Verify only the changed services: the others were just read, and the next drift check
             # comes soon.
-            if wrong := await self._wrong({operation.service for operation in operations}):
+            if differing := await self._differing({operation.service for operation in operations}):
                 # Another program has written to the table meanwhile.
-                again = await self._compare(wrong, await self.read(wrong))
-                done = await self._carry_out(wrong, again)
+                again = await self._compare(differing, await self.read(differing))
+                done = await self._carry_out(differing, again)
         return Outcome(sum(kinds.values()), len(done.failures), kinds)
 
     async def check_drift(self) -> set[ServiceKey]:
@@ -299,7 +299,7 @@ class IpvsTable:
             # Leave out services whose desired state has changed: their sync() waits for the lock.
             suspects -= self._unsynced
             operations = await self._compare(suspects, actual)
-            done = await self._carry_out(suspects, operations, patient=True, drifts=True)
+            done = await self._carry_out(suspects, operations, respect_backoff=True, drifts=True)
             failed = {failure.operation for failure in done.failures}
             repaired = [item for item in done.sent if item in done.drift and item not in failed]
             self.repairs += len(repaired)
@@ -337,47 +337,47 @@ class IpvsTable:
 
     async def _changed_services(self, services: Mapping[ServiceKey, Service]) -> set[ServiceKey]:
         """Return the keys whose service differs from *services* in the kernel."""
-        wrong = set()
+        differing = set()
         time_slice = TimeSlice()
         for key, entry in list(self._desired.items()):
             if services.get(key) != entry.service:
-                wrong.add(key)
+                differing.add(key)
             await time_slice.yield_if_used()
-        return wrong
+        return differing
 
     def _divide(self) -> list[list[ServiceKey]]:
         size = sum([DUMP_COST + len(entry.destinations) for entry in self._desired.values()])
         count, keys = min(1 + size // DRIFT_PART, DRIFT_PARTS), list(self._desired)
         due = keys
         if count == DRIFT_PARTS:
-            quiet = {key for key, hashes in self._right.items() if hashes.quiet}
+            quiet = {key for key, hashes in self._verified_hashes.items() if hashes.quiet}
             quiet.difference_update(keys[next(self._rounds) :: QUIET_ROUNDS])
             due = [key for key in keys if key not in quiet]
         return [due[first::count] or keys[:1] for first in range(count)]  # each must show a flush
 
     async def _changed_servers(self, keys: Iterable[ServiceKey]) -> set[ServiceKey]:
         """Return the *keys* whose real servers or local addresses are not as desired."""
-        wrong: set[ServiceKey] = set()
+        differing: set[ServiceKey] = set()
         time_slice, client, replies = TimeSlice(), self._client, self.replies
         for key in keys:
             if (wanted := self._desired.get(key)) is None:
                 continue
             dump = client.dump_destinations(key)
-            whole, right = hash(dump), self._right.get(key)
-            if right is not None and right.whole == whole:  # not even a counter has changed
-                self._right[key] = _Hashes(whole, right.settings, quiet=True)
+            whole, verified = hash(dump), self._verified_hashes.get(key)
+            if verified is not None and verified.whole == whole:  # not even a counter has changed
+                self._verified_hashes[key] = _Hashes(whole, verified.settings, quiet=True)
             else:
                 counted = replies is None or replies.read(key, dump)
                 settings = client.fingerprint(dump)
-                known = right is not None and right.settings == settings
+                known = verified is not None and verified.settings == settings
                 if not known and self._differs(key, client.entry(wanted.service, dump)):
-                    wrong.add(key)
+                    differing.add(key)
                 elif settings is not None:
-                    self._right[key] = _Hashes(whole if counted else 0, settings)
+                    self._verified_hashes[key] = _Hashes(whole if counted else 0, settings)
             await time_slice.yield_if_used()
-        return wrong
+        return differing
 
-    async def _wrong(self, keys: AbstractSet[ServiceKey]) -> set[ServiceKey]:
+    async def _differing(self, keys: AbstractSet[ServiceKey]) -> set[ServiceKey]:
         """Return the *keys* that the kernel does not have as desired.
 
         It reads one service at a time, because Python would not return the megabytes of a whole
@@ -385,13 +385,13 @@ class IpvsTable:
         """
         services = await self._existing(keys)
         self._removing -= keys - services.keys()
-        wrong = set()
+        differing = set()
         time_slice = TimeSlice()
         for key in keys:
             if self._differs(key, self._client.entry(services[key]) if key in services else None):
-                wrong.add(key)
+                differing.add(key)
             await time_slice.yield_if_used()
-        return wrong
+        return differing
 
     def _differs(self, key: ServiceKey, entry: Entry | None) -> bool:
         """Return whether *entry*, which the kernel has for *key*, is wrong."""
@@ -462,16 +462,18 @@ class IpvsTable:
         keys: AbstractSet[ServiceKey],
         operations: Sequence[Operation],
         *,
-        patient: bool = False,
+        respect_backoff: bool = False,
         drifts: bool = False,
     ) -> _Done:
         """Apply *operations*, all missing changes of *keys*; compare again after a failure.
 
-        A *patient* caller skips refused changes that are not due yet. With *drifts*, repairs of
-        changes by other programs are not reported one by one.
+        With *respect_backoff*, refused changes that are not due yet are skipped. With *drifts*,
+        repairs of changes by other programs are not reported one by one.
         """
         now = time.monotonic()
-        sent = [item for item in operations if not patient or self._rejected.is_due(item, now)]
+        sent = [
+            item for item in operations if not respect_backoff or self._rejected.is_due(item, now)
+        ]
         waiting = set(operations) - set(sent) if len(sent) < len(operations) else set()
         drift = self._drift(sent) if drifts else set()
         failures = await self._apply(sent, drift)

@@ -83,7 +83,7 @@ class Overrides:
         self._tracked: Mapping[Subject, int] | None = None
         """Connections of draining servers in conntrack; ``None`` if IPVS knows all connections."""
         self._drain_ends: dict[tuple[str, DestKey], float] = {}
-        self._over: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
+        self._finished_drains: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
         self._conntrack = ConntrackClient()
 
     def close(self) -> None:
@@ -106,7 +106,7 @@ class Overrides:
         check(request)
         before = Book(self.book.entries, self.book.ended, self.book.lapsed)
         try:
-            subjects, reported = self._do(request, virtual_servers, now, by)
+            subjects, reported = self._apply_request(request, virtual_servers, now, by)
         except RequestError:
             self.book.restore(before)
             raise
@@ -115,7 +115,7 @@ class Overrides:
             self._emit(event)
         return subjects
 
-    def _do(
+    def _apply_request(
         self,
         request: Override,
         virtual_servers: Collection[VirtualServerState],
@@ -158,9 +158,9 @@ class Overrides:
     ) -> tuple[SharedOrder, ...]:
         """Return the orders for the other nodes, without those whose subject is not configured."""
         ended = [
-            SharedOrder(*_words(subject), *stamp) for subject, stamp in self.book.ended.items()
+            SharedOrder(*_names(subject), *stamp) for subject, stamp in self.book.ended.items()
         ]
-        orders = {_words(subject): order for subject, order in self.book.entries.items()}
+        orders = {_names(subject): order for subject, order in self.book.entries.items()}
         held = [
             SharedOrder(*words, *order.stamp, replace(view.override, by=order.by))
             for view in (await self.view(None, virtual_servers, now)).orders
@@ -224,7 +224,7 @@ class Overrides:
         }
         for subject in self.book.follow(known, now):
             order = self.book.entries[subject]
-            self._emit(events.OverrideOrphaned(*_words(subject), order.kind.value))
+            self._emit(events.OverrideOrphaned(*_names(subject), order.kind.value))
         self._unsaved = True
 
     async def poll(
@@ -260,7 +260,7 @@ class Overrides:
                 for effect in self.book.on_left(virtual.spec.name, service, found, now):
                     assert isinstance(effect, Drained)
                     changed.add(virtual.spec.name)
-                    self._over.append((virtual.spec, effect, now))
+                    self._finished_drains.append((virtual.spec, effect, now))
                 await time_slice.yield_if_used()
         self._unsaved = self._unsaved or bool(changed)
         return changed
@@ -273,8 +273,8 @@ class Overrides:
         waits for the next call.
         """
         began = time.monotonic()
-        while self._over and time.monotonic() - began < FINISH_TURN_TIMEOUT:
-            await self._drained(*self._over.popleft())
+        while self._finished_drains and time.monotonic() - began < FINISH_TURN_TIMEOUT:
+            await self._drained(*self._finished_drains.popleft())
 
     async def save(self) -> None:
         """Write the orders if they have changed. Raises :class:`OperatorError`."""
@@ -302,7 +302,7 @@ class Overrides:
         for subject in chosen:
             if (order := self.book.entries.get(subject)) is not None:
                 view = self._view(subject, order, specs.get(subject.virtual), now, kernel)
-                found.append(OrderView(*_words(subject), view, order.orphaned is not None))
+                found.append(OrderView(*_names(subject), view, order.orphaned is not None))
             await time_slice.yield_if_used()
         return OverridesView(
             now, tuple(found), not_stored=self._not_stored, until_reboot=self._until_reboot
@@ -385,7 +385,7 @@ class Overrides:
         )
         kind, by = order.kind.value, self._author(order)
         return events.OverrideGiven(
-            *_words(subject), kind, order.weight, lasts, deadline, by, order.reason
+            *_names(subject), kind, order.weight, lasts, deadline, by, order.reason
         )
 
     def _ordered(
@@ -542,8 +542,8 @@ def _left(
 
 
 def _ended(subject: Subject, order: Order, why: str) -> Event:
-    return events.OverrideEnded(*_words(subject), order.kind.value, why)
+    return events.OverrideEnded(*_names(subject), order.kind.value, why)
 
 
-def _words(subject: Subject) -> tuple[str, str]:
+def _names(subject: Subject) -> tuple[str, str]:
     return subject.virtual, str(subject.server) if subject.server else ""

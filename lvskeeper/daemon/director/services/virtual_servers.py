@@ -21,8 +21,8 @@ from lvskeeper.core.health.slow_start import STEPS, Load, WlcStart, reduce_weigh
 from lvskeeper.core.ipvs.overrides import Book, Orders
 from lvskeeper.core.ipvs.types import DestKey, Entry, ServiceKey
 from lvskeeper.core.redispatch.weights import (
+    ProbeFailure,
     Scheduling,
-    Suspicion,
     is_nearly_full,
     suspects_in,
     without_suspects,
@@ -60,7 +60,7 @@ MAX_MEASURED: Final = 16
 class RedispatchState(Struct):
     """What clients and probes have shown of a virtual server's real servers; reloads keep it."""
 
-    unresponsive: Mapping[DestKey, Suspicion] = {}
+    unresponsive: Mapping[DestKey, ProbeFailure] = {}
     full: frozenset[DestKey] = frozenset()
     """The servers that have no room for the clients of the unresponsive ones."""
     refused: dict[DestKey, float] = {}
@@ -404,7 +404,7 @@ class VirtualServers:
         return changes
 
     def set_unresponsive(
-        self, name: str, servers: Mapping[DestKey, Suspicion], full: frozenset[DestKey]
+        self, name: str, servers: Mapping[DestKey, ProbeFailure], full: frozenset[DestKey]
     ) -> None:
         """Set the *servers* of the virtual server *name* that fail probes, and the *full* ones."""
         known = self._items[name].redispatch

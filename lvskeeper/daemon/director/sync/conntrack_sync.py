@@ -159,7 +159,7 @@ class ConntrackSync(Component):
             peer=self._watch.there,
             active=self._active,
             keeps=None if risks is None else not risks,
-            doubts=tuple(self._words(risks or ())),
+            doubts=tuple(self._describe_risks(risks or ())),
             own=figures.own,
             from_peer=self._from_peer(),
             behind=figures.unconfirmed,
@@ -299,9 +299,9 @@ class ConntrackSync(Component):
             self._emit(events.StateSyncKeeps(self._figures.own))
 
     def _in_words(self, risks: Iterable[Risk]) -> str:
-        return "; ".join(self._words(risks))
+        return "; ".join(self._describe_risks(risks))
 
-    def _words(self, risks: Iterable[Risk]) -> Iterator[str]:
+    def _describe_risks(self, risks: Iterable[Risk]) -> Iterator[str]:
         for risk in risks:
             detail = {Risk.ABSENT: self._process.reason, Risk.UNREACHED: self._ipvs.way}.get(risk)
             yield f"{risk}: {detail}" if detail else str(risk)

@@ -6,7 +6,7 @@ from support.memfiles import MemoryFiles
 from lvskeeper.config.load import load
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.compile.director import compile_director
-from lvskeeper.daemon.director.redispatch.uses import Uses
+from lvskeeper.daemon.director.redispatch.target_index import TargetIndex
 
 
 @pytest.mark.parametrize(
@@ -24,5 +24,7 @@ def test_the_budgets_of_its_own_port_and_of_another(check, sizes):
         "virtual_server 192.0.2.10 80 {\nprotocol TCP\nlb_algo rr\nlb_kind NAT\ndelay_loop 15\n"
         f"real_server 10.0.0.1 80 {{\n{check}\n}}\n}}\n"
     )
-    uses = Uses(compile_director(load("a.conf", MemoryFiles({"a.conf": text})).config))
-    assert tuple(uses.scope(DestKey(bytes((10, 0, 0, 1)), port)).size for port in (80, 81)) == sizes
+    index = TargetIndex(compile_director(load("a.conf", MemoryFiles({"a.conf": text})).config))
+    assert (
+        tuple(index.scope(DestKey(bytes((10, 0, 0, 1)), port)).size for port in (80, 81)) == sizes
+    )

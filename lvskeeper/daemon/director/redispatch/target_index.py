@@ -19,18 +19,18 @@ from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, Virtua
 from lvskeeper.units import NO_ADDRESS, Address
 
 MAX_HOSTS: Final = 4096
-"""Addresses whose uses stay indexed; the probes in advance ask for each address only once."""
+"""Addresses whose members stay indexed; the probes in advance ask for each address only once."""
 _CONNECTING: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 
 
-class Use(NamedTuple):
+class PoolMember(NamedTuple):
     """A real server in a virtual server, and the target that stands for it."""
 
     virtual: str
     key: DestKey
     """Its key in the pool, whose port may differ from the port that clients reach."""
     service: DestKey | None
-    """``None`` with :attr:`Method.NAT`, where one use stands for all services of a group."""
+    """``None`` with :attr:`Method.NAT`, where one member stands for all services of a group."""
     target: Target
     port: int = 0
     """The port of the virtual server for which the target stands; 0 for all."""
@@ -42,36 +42,36 @@ Route: TypeAlias = tuple[Address, DestKey]
 
 @final
 class _Host(Struct):
-    """The uses at one address, with ``redispatch`` and without."""
+    """The members at one address, with ``redispatch`` and without."""
 
     scopes: Mapping[int, Scope]
-    by_target: dict[Target, list[Use]] = {}
+    by_target: dict[Target, list[PoolMember]] = {}
     by_server: dict[tuple[str, DestKey], dict[Target, None]] = {}
     by_port: dict[int, dict[Target, None]] = {}
     """By the port whose refusals concern them; 0 stands for any."""
 
-    def add(self, use: Use, port: int) -> None:
-        self.by_target.setdefault(use.target, []).append(use)
-        self.by_server.setdefault((use.virtual, use.key), {})[use.target] = None
-        self.by_port.setdefault(port, {})[use.target] = None
+    def add(self, member: PoolMember, port: int) -> None:
+        self.by_target.setdefault(member.target, []).append(member)
+        self.by_server.setdefault((member.virtual, member.key), {})[member.target] = None
+        self.by_port.setdefault(port, {})[member.target] = None
 
 
 @final
-class Uses:
+class TargetIndex:
     """The real servers that can become suspects, by everything that names them in a report.
 
     With ``redispatch`` a probe goes to the port of the clients. Without it, only a refusal starts
-    one, and it goes to the port of a check. These uses are found only when they are needed.
+    one, and it goes to the port of a check. These members are found only when they are needed.
     """
 
     def __init__(self, spec: DirectorSpec, *, redispatch: bool = True) -> None:
         """Read *spec*; without *redispatch*, as if it lacked that keyword. It may take long."""
         self._spec = spec
-        self._by_route: dict[Route, list[Use]] = {}
-        self.by_target: dict[Target, list[Use]] = {}
+        self._by_route: dict[Route, list[PoolMember]] = {}
+        self.by_target: dict[Target, list[PoolMember]] = {}
         """Only those with ``redispatch``."""
-        self._by_name: dict[str, list[Use]] = {}
-        self._by_address: dict[Address, list[Use]] = {}
+        self._by_name: dict[str, list[PoolMember]] = {}
+        self._by_address: dict[Address, list[PoolMember]] = {}
         self._hosts: dict[Address, _Host] = {}
         self._plain_targets: dict[str, list[Target]] = {}
         self._paths: set[Path] = set()
@@ -89,12 +89,12 @@ class Uses:
             servers=frozenset(server for vip, server in self._by_route if not vip),
         )
 
-    def of(self, handshake: Handshake) -> list[Use]:
-        """Return the uses that *handshake* may belong to; usually there is one."""
+    def of(self, handshake: Handshake) -> list[PoolMember]:
+        """Return the members that *handshake* may belong to; usually there is one."""
         return self._by_route.get((handshake.vip, handshake.server), [])
 
-    def of_target(self, target: Target) -> Sequence[Use]:
-        """Return the uses of *target*, with ``redispatch`` and without."""
+    def of_target(self, target: Target) -> Sequence[PoolMember]:
+        """Return the members of *target*, with ``redispatch`` and without."""
         return self._host(target.server.address).by_target.get(target, ())
 
     def targets_of(self, virtual: str, key: DestKey) -> Iterable[Target]:
@@ -102,17 +102,17 @@ class Uses:
         return self._host(key.address).by_server.get((virtual, key), ())
 
     def exists(self, target: Target) -> bool:
-        """Return whether *target* has a use."""
+        """Return whether *target* has a member."""
         return target in self.by_target or bool(self.of_target(target))
 
     def in_virtual(self, name: str) -> Iterable[Target]:
         """Return the targets of the real servers of the virtual server *name*."""
         if name in self._by_name:
-            return (use.target for use in self._by_name[name])
+            return (member.target for member in self._by_name[name])
         if name not in self._plain_targets:
             virtual = self._virtuals[name]
-            uses = (_plain_use(virtual, server) for server in virtual.real_servers)
-            self._plain_targets[name] = [use.target for use in uses if use]
+            members = (_plain_member(virtual, server) for server in virtual.real_servers)
+            self._plain_targets[name] = [member.target for member in members if member]
         return self._plain_targets[name]
 
     def refusing(self, server: DestKey) -> Mapping[Target, bool]:
@@ -121,9 +121,9 @@ class Uses:
         any_port = {target: target.server != server for target in by_port.get(0, ())}
         return any_port | dict.fromkeys(by_port.get(server.port, ()), False)
 
-    def moves_clients(self, use: Use) -> bool:
-        """Return whether *use* has ``redispatch``."""
-        return use.virtual in self._by_name
+    def moves_clients(self, member: PoolMember) -> bool:
+        """Return whether *member* has ``redispatch``."""
+        return member.virtual in self._by_name
 
     def scope(self, port: DestKey) -> Scope:
         """Return the scope of the budget that *port* draws on."""
@@ -151,10 +151,10 @@ class Uses:
         host = _Host(
             scopes_of(check for check in checks if check.script or connects_to(check, address))
         )
-        for use in self._by_address.get(address, ()):
-            host.add(use, use.target.server.port)
+        for member in self._by_address.get(address, ()):
+            host.add(member, member.target.server.port)
         for virtual, server in servers:
-            if virtual.name not in self._by_name and (plain := _plain_use(virtual, server)):
+            if virtual.name not in self._by_name and (plain := _plain_member(virtual, server)):
                 host.add(plain, server.port)
         if len(self._hosts) >= MAX_HOSTS:
             self._hosts.clear()
@@ -165,7 +165,7 @@ class Uses:
         tracked = needs_conntrack(virtual)
         has_ports = len({key.port for key in virtual.keys}) > 1
         for server in virtual.real_servers:
-            method, uses = _method(server, tracked=tracked), set()
+            method, members = _method(server, tracked=tracked), set()
             for key in virtual.keys:
                 path = Path(method, len(key.address), len(server.address))
                 self._paths.add(path)
@@ -179,14 +179,14 @@ class Uses:
                 service = None if method is Method.NAT else DestKey(key.address, key.port)
                 target = _target(server, end, key.address)
                 port = key.port if has_ports and not (path.translates and server.port) else 0
-                use = Use(virtual.name, server_key(server), service, target, port)
-                if use not in uses:
-                    uses.add(use)
+                member = PoolMember(virtual.name, server_key(server), service, target, port)
+                if member not in members:
+                    members.add(member)
                     vip = service.address if service else NO_ADDRESS
-                    self._by_route.setdefault((vip, end), []).append(use)
-                    self.by_target.setdefault(target, []).append(use)
-                    self._by_name.setdefault(virtual.name, []).append(use)
-                    self._by_address.setdefault(server.address, []).append(use)
+                    self._by_route.setdefault((vip, end), []).append(member)
+                    self.by_target.setdefault(target, []).append(member)
+                    self._by_name.setdefault(virtual.name, []).append(member)
+                    self._by_address.setdefault(server.address, []).append(member)
 
 
 def _method(server: RealServerSpec, *, tracked: bool) -> Method:
@@ -217,8 +217,8 @@ def _like(check: CheckSpec, end: DestKey) -> Target:
     return Target(end, source, check.way)
 
 
-def _plain_use(virtual: VirtualServerSpec, server: RealServerSpec) -> Use | None:
-    """Return the use of *server* without ``redispatch``, if its refusals can be acted on."""
+def _plain_member(virtual: VirtualServerSpec, server: RealServerSpec) -> PoolMember | None:
+    """Return the member of *server* without ``redispatch``, if its refusals can be acted on."""
     checks = [check for check in server.checks if connects_to(check, server.address)]
     has_others = len(virtual.real_servers) > 1 or virtual.sorry_server is not None
     if not (checks and server.forward in TRANSLATING and has_others):
@@ -227,7 +227,7 @@ def _plain_use(virtual: VirtualServerSpec, server: RealServerSpec) -> Use | None
         return None
     check = next((check for check in checks if check.port == server.port), checks[0])
     target = _like(check, DestKey(server.address, check.port))
-    return Use(virtual.name, server_key(server), None, target)
+    return PoolMember(virtual.name, server_key(server), None, target)
 
 
 def _has_tcp(virtual: VirtualServerSpec) -> bool:

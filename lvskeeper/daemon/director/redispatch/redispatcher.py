@@ -14,7 +14,7 @@ from typing import Final, final
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.paths import Handshake, Method, Path
 from lvskeeper.daemon.director.redispatch.probing import Probing
-from lvskeeper.daemon.director.redispatch.uses import Route, Use, Uses
+from lvskeeper.daemon.director.redispatch.target_index import PoolMember, Route, TargetIndex
 from lvskeeper.daemon.director.redispatch.waiting_clients import Services, Waiting, WaitingClients
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -29,8 +29,8 @@ Until then the server may have answered, and a move would cost that connection i
 
 
 @final
-class Moves:
-    """The waiting clients of all virtual servers."""
+class Redispatcher:
+    """Moves the waiting clients of all virtual servers."""
 
     def __init__(
         self,
@@ -43,19 +43,19 @@ class Moves:
         self._virtual_servers = virtual_servers
         self._probing = probing
         self._flush = flush
-        self._uses = Uses(DirectorSpec())
+        self._index = TargetIndex(DirectorSpec())
         self._clients: Final = WaitingClients()
         self._lock: Final = asyncio.Lock()
 
-    async def follow(self, uses: Uses) -> None:
+    async def follow(self, index: TargetIndex) -> None:
         """Continue with the servers of a new configuration."""
         async with self._lock:
-            self._uses = uses
-            self._probing.follow(uses)
+            self._index = index
+            self._probing.follow(index)
 
     async def close(self) -> None:
         """Stop reading."""
-        await self.follow(Uses(DirectorSpec()))
+        await self.follow(TargetIndex(DirectorSpec()))
         self._clients.close()
 
     async def update(self) -> None:
@@ -64,7 +64,7 @@ class Moves:
         Raises :class:`OperatorError`.
         """
         async with self._lock:
-            watched = self._uses.watched
+            watched = self._index.watched
             if watched.cookies:
                 self._clients.signal_alive()
             try:
@@ -81,9 +81,9 @@ class Moves:
         queried = set[tuple[Path, DestKey]]()
         for handshake, sent in waiting.items():
             path, server = place = handshake.path, handshake.server
-            if not (uses := self._uses.of(handshake)):
+            if not (members := self._index.of(handshake)):
                 continue
-            target = uses[0].target
+            target = members[0].target
             if place not in queried and suspects.is_unexplained(target, sent):
                 queried.add(place)
                 if (answered := self._clients.last_answer(path, server)) is not None:
@@ -96,55 +96,57 @@ class Moves:
         stranded = self._stranded(waiting)
         if not complete and (news or stranded):
             await self._flush()  # first, because the reading may take long
-            waiting = await self._clients.read_all(self._uses.watched.paths)
+            waiting = await self._clients.read_all(self._index.watched.paths)
             stranded = self._stranded(waiting)
         if news or stranded:
             # The kernel must have the weights, or it could choose the same server again.
             await self._flush()
         overdue = time.monotonic() - DIRECT_MOVE_DELAY
         moving = {
-            handshake: use
-            for handshake, use in stranded.items()
+            handshake: member
+            for handshake, member in stranded.items()
             if handshake.path.translates
             or waiting[handshake] <= overdue
             # A second reading of so many would end too late. The probe has taken its time, too.
-            or (not complete and self._probing.is_suspect(use))
+            or (not complete and self._probing.is_suspect(member))
         }
         if moving:
             await self._clients.move(self._services(moving))
             self._count(moving.values())
-        if self._uses.watched.cookies:
+        if self._index.watched.cookies:
             await self._clients.wake(self._services(self._to_wake(waiting)))
 
     def _services(self, handshakes: Iterable[Handshake]) -> Services:
         return {
-            handshake: [use.service for use in self._uses.of(handshake) if use.service]
+            handshake: [member.service for member in self._index.of(handshake) if member.service]
             for handshake in handshakes
         }
 
-    def _stranded(self, waiting: Waiting) -> dict[Handshake, Use]:
+    def _stranded(self, waiting: Waiting) -> dict[Handshake, PoolMember]:
         """Return the clients that wait for a server which takes no new connections."""
-        out: dict[Route, Use | None] = {}
+        out: dict[Route, PoolMember | None] = {}
         stranded = {}
         # The newest come first. In a flood, the older ones are forged, and take long to move.
         for handshake, sent in sorted(waiting.items(), key=itemgetter(1), reverse=True):
             if (route := (handshake.vip, handshake.server)) not in out:
-                out[route] = self._probing.out_of_service(self._uses.of(handshake))
-            if (use := out[route]) is not None and not self._clients.was_moved(handshake, sent):
-                stranded[handshake] = use
+                out[route] = self._probing.out_of_service(self._index.of(handshake))
+            if (member := out[route]) is not None and not self._clients.was_moved(handshake, sent):
+                stranded[handshake] = member
         return stranded
 
     def _to_wake(self, waiting: Waiting) -> Iterable[Handshake]:
         """Yield the clients of SYN cookies, once a probe has decided where a new SYN goes."""
         now, suspects = time.monotonic(), self._probing.suspects
         for handshake, sent in waiting.items():
-            if handshake.path.method is Method.COOKIE and (uses := self._uses.of(handshake)):
-                decided = suspects.is_decided(uses[0].target, sent, now)
+            if handshake.path.method is Method.COOKIE and (members := self._index.of(handshake)):
+                decided = suspects.is_decided(members[0].target, sent, now)
                 if decided or self._clients.was_moved(handshake, sent):
                     yield handshake
 
-    def _count(self, uses: Iterable[Use]) -> None:
-        for (name, key), clients in Counter((use.virtual, use.key) for use in uses).items():
+    def _count(self, members: Iterable[PoolMember]) -> None:
+        for (name, key), clients in Counter(
+            (member.virtual, member.key) for member in members
+        ).items():
             virtual = self._virtual_servers.get(name)
             if virtual is not None and virtual.has_server():
                 virtual.redispatch.moved[key] += clients
