@@ -21,5 +21,7 @@ def outdated(client: Client, snapshot: Snapshot) -> Iterator[tuple[str, str]]:
     with suppress(OperatorError):  # an older daemon does not know the request
         if changed := changed_files(client.get("/files", FilesView)):
             more = len(changed) - MAX_NAMED
-            names = ", ".join(changed[:MAX_NAMED]) + f" and {more} more" * (more > 0)
+            names = ", ".join(changed[:MAX_NAMED])
+            if more > 0:
+                names += f" and {more} more"
             yield f"the running configuration differs from {names} on the disk", "lvskeeper reload"

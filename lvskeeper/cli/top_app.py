@@ -254,7 +254,9 @@ def _first_table(snapshot: Snapshot) -> str:
         part: SECTIONS[part](snapshot, 0.0).rows for part in ("vrrp", "rs", "vs", "bfd", "lips")
     }
     wrong = [part for part in rows if not all(map(_is_healthy, rows[part]))]
-    return wrong[0] if wrong else "vs" if rows["vs"] and not rows["vrrp"] else "vrrp"
+    if wrong:
+        return wrong[0]
+    return "vs" if rows["vs"] and not rows["vrrp"] else "vrrp"
 
 
 def _short_line(entry: Entry) -> str:

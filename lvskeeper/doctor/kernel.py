@@ -83,9 +83,8 @@ def version(needs: Needs, release: str = platform.release()) -> Iterator[Finding
         if feature.is_newer_than(release) and feature.is_used(needs)
     ]
     provable = any(feature.proof for feature in newer)
-    refused = (
-        _refused() if provable and find_program("nft") and "NET_ADMIN" in effective() else None
-    )
+    can_try = provable and find_program("nft") and "NET_ADMIN" in effective()
+    refused = _refused() if can_try else None
     lacking = [
         f"{feature.name} (Linux {feature.since})"
         for feature in newer
@@ -254,7 +253,8 @@ def _sysctl(finding: Sysctl, *, needed: bool, kept: bool) -> Finding:
     if kept:
         return ok("sysctls", f"{name} is {finding.found}; the daemon will set it to {value}")
     text = f"{name} is {finding.found}, not {value}: {finding.requirement.consequence}"
-    return (problem if needed else warning)("sysctls", text, f"sysctl -w {name}={value}")
+    report = problem if needed else warning
+    return report("sysctls", text, f"sysctl -w {name}={value}")
 
 
 def capabilities(needs: Needs) -> Iterator[Finding]:

@@ -45,7 +45,8 @@ def interfaces(needs: Needs, network: Network) -> Iterator[Finding]:
         if link is None:
             bad = True
             vmac = any(router.device == device for router in needs.routers)
-            yield (problem if vmac else warning)(
+            report = problem if vmac else warning
+            yield report(
                 "interfaces",
                 f"{device} does not exist",
                 "(check the name with ip link, or create the interface)",
@@ -311,7 +312,7 @@ def programs_here(processes: Path = Path("/proc")) -> frozenset[str]:
             if network_namespace(path) == here:
                 name = (path / "comm").read_text(encoding="utf-8", errors="replace").strip()
                 is_lvskeeper = name == "keepalived" and _runs_python(path)
-                names.add(PROCESS_PREFIX * is_lvskeeper + name)
+                names.add(PROCESS_PREFIX + name if is_lvskeeper else name)
     return frozenset(names)
 
 

@@ -40,6 +40,7 @@ class PingQuestion:
 
     def answer(self, data: bytes) -> bool:
         """Process a message; return whether it is the reply to this request."""
-        start = 4 * (data[0] & 15) if data and not self._ipv6 and data[0] >> 4 == 4 else 0
+        has_ip_header = data and not self._ipv6 and data[0] >> 4 == 4
+        start = 4 * (data[0] & 15) if has_ip_header else 0
         kind = data[start : start + 1]
         return kind == bytes((self._reply,)) and data[start + _HEAD.size :] == self._token

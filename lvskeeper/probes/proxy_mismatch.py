@@ -65,4 +65,6 @@ async def misses_header(check: CheckSpec, *, of_clients: bool) -> Mismatch | Non
     if result.ok or result.phase in {Phase.CONNECT, Phase.INTERNAL}:
         return None
     (result,) = await run_checks([replace(check, proxy_header=True)], {})
-    return (MISSED if of_clients else MISSED_BY_CHECK) if result.ok else None
+    if not result.ok:
+        return None
+    return MISSED if of_clients else MISSED_BY_CHECK

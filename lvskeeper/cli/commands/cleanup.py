@@ -50,7 +50,8 @@ def run(args: argparse.Namespace) -> int:
     if RoleName.DIRECTOR in roles:
         choose_ipvs_namespace(namespaces.ipvs)
     left = asyncio.run(clean_up(args.run_dir, roles, _mains(args.run_dir))) if roles else ()
-    swept = [] if args.vips else _sweep(args.run_dir, "" if roles else namespaces.daemon)
+    namespace = "" if roles else namespaces.daemon  # with roles, it is entered already
+    swept = [] if args.vips else _sweep(args.run_dir, namespace)
     if args.output == "json":
         print_json({"roles": [name.value for name in roles], "left": left, "removed": swept})
     elif swept or not roles:

@@ -113,7 +113,9 @@ def _read_period(client: Client, args: argparse.Namespace) -> "tuple[EventsView,
     if kept and args.since is not None and since < (oldest := min(kept)[0]):
         _note(f"the oldest event that is kept is of {_stamp(oldest)}")
     found = _wanted((kept[key] for key in sorted(kept) if since <= key[0] <= until), args)
-    count = args.last if args.last is not None else len(found) if args.since else LAST
+    count = args.last
+    if count is None:
+        count = len(found) if args.since else LAST
     return view, found[max(0, len(found) - count) :]
 
 

@@ -238,4 +238,5 @@ def _print_text(changes: "Sequence[Change]", *, of_kernel: bool) -> None:
 
     counts = Counter(change.impact for change in done)
     parts = ", ".join(f"{counts[effect]} {effect}" for effect in EFFECTS if counts[effect])
-    print(f"{len(done)} change{'s' * (len(done) != 1)}: {parts}")
+    noun = "change" if len(done) == 1 else "changes"
+    print(f"{len(done)} {noun}: {parts}")

@@ -51,7 +51,7 @@ def restart(installation: "Installation", program: str) -> None:
 
     test = ["run", *installation.options, "--config-test"]
     if lvskeeper(test, as_keepalived=installation.as_keepalived) != ExitStatus.OK:
-        goes_on = "; the running daemon goes on" * installation.runs_in_unit
+        goes_on = "; the running daemon goes on" if installation.runs_in_unit else ""
         raise OperatorError(
             f"{installation.file} is refused, so {installation.unit} is not restarted{goes_on}",
             status=ExitStatus.CONFIG,

@@ -157,7 +157,9 @@ def _zsh_option(argument: Argument) -> str:
         value = f":{_zsh_text(argument.metavar or 'value')}:{_zsh_value(argument)}"
     parts: list[str] = []
     for flag in argument.flags:
-        equals = "=" if value and flag.startswith("--") else "+" if value else ""
+        equals = ""
+        if value:
+            equals = "=" if flag.startswith("--") else "+"
         others = "" if many else f"({' '.join(argument.flags)})"
         parts.append(shlex.quote(f"{others}{many}{flag}{equals}{text}{value}"))
     return " ".join(parts)

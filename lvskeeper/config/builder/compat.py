@@ -108,18 +108,16 @@ def relax(found: Sequence[Diagnostic]) -> list[Diagnostic]:
 
 def for_switch(found: Sequence[Diagnostic]) -> list[Diagnostic]:
     """Return the diagnostics, with the warnings that block a switch from keepalived as errors."""
-    return [
-        replace(
-            diagnostic,
-            severity=Severity.ERROR,
-            logged=False,
-            message=diagnostic.message
-            + "; lvskeeper would ignore this line" * (diagnostic.code in LOGGED),
-        )
-        if diagnostic.blocks_switch and diagnostic.severity is Severity.WARNING
-        else diagnostic
-        for diagnostic in found
-    ]
+    return [_for_switch(diagnostic) for diagnostic in found]
+
+
+def _for_switch(diagnostic: Diagnostic) -> Diagnostic:
+    if not (diagnostic.blocks_switch and diagnostic.severity is Severity.WARNING):
+        return diagnostic
+    message = diagnostic.message
+    if diagnostic.code in LOGGED:
+        message += "; lvskeeper would ignore this line"
+    return replace(diagnostic, severity=Severity.ERROR, logged=False, message=message)
 
 
 def ignored_lines(found: Iterable[Diagnostic], directives: Iterable[Directive]) -> list[Directive]:

@@ -150,7 +150,7 @@ def _own_times(settings: ServerSettings, check: AnyCheck) -> bool:
 
 def _slow_check(longest: float, loop: float, keyword: str, at: Span) -> Diagnostic:
     message = f"a probe may take {longest:g} s, longer than the delay_loop of {loop:g} s"
-    urls = ", multiplied by the number of URLs," * (keyword == "connect_timeout")
+    urls = ", multiplied by the number of URLs," if keyword == "connect_timeout" else ""
     hint = f"Set {keyword}{urls} to delay_loop at most."
     return warning(Code.SLOW_CHECK, at, message, hint)
 

@@ -104,8 +104,9 @@ def _local_ports(site: Site, pools: Mapping[str, LocalAddressGroup]) -> Iterator
         )
         carried = (last - first + 1) * addresses
         if carried < (limit := real.settings.uthreshold):
+            noun = "address" if addresses == 1 else "addresses"
             message = (
-                f"these ports on {addresses} local address{'es' * (addresses != 1)} allow "
+                f"these ports on {addresses} local {noun} allow "
                 f"{carried} connections, fewer than uthreshold {limit} of '{where}'"
             )
             hint = (

@@ -242,8 +242,8 @@ def _on_devices(site: Site) -> Iterator[Diagnostic]:
         if given and marks:
             message = f"{name} has no effect on a fwmark, which has no address"
             yield warning(Code.NO_EFFECT, site.span(name, word=0), message)
-    placed = "vip_bind_dev" if server.vip_bind_dev else "announce" if server.announce else ""
-    if server.ha_suspend and placed and not marks:
+    if server.ha_suspend and (server.vip_bind_dev or server.announce) and not marks:
+        placed = "vip_bind_dev" if server.vip_bind_dev else "announce"
         message = f"ha_suspend has no effect with {placed}"
         hint = (
             "Remove one of them: the address would wait for the quorum, and the checks for the "

@@ -183,8 +183,10 @@ def _forms(keyword: Keyword) -> list[Schema]:
         return [{"$ref": "#/$defs/word"}]
     match kind.kind:
         case Kind.FLAG:
-            several: list[Schema] = [{"type": "string", "pattern": " "}] * (keyword.max_words > 2)
-            return [{"enum": [True, False, *sorted(TRUE | FALSE), *kind.choices]}, *several]
+            forms: list[Schema] = [{"enum": [True, False, *sorted(TRUE | FALSE), *kind.choices]}]
+            if keyword.max_words > 2:
+                forms.append({"type": "string", "pattern": " "})
+            return forms
         case Kind.CHOICE:
             return [{"enum": _choices(keyword, kind)}]
         case Kind.INTEGER | Kind.SECONDS:

@@ -35,7 +35,12 @@ def _number(word: str) -> int:
     if match is None:
         raise SequenceError(f"'{word}' is not a whole number", _SEQUENCE_FORM)
     sign, hexadecimal, octal, decimal = match.groups()
-    value = int(hexadecimal, 16) if hexadecimal else int(octal, 8) if octal else int(decimal)
+    if hexadecimal:
+        value = int(hexadecimal, 16)
+    elif octal:
+        value = int(octal, 8)
+    else:
+        value = int(decimal)
     return -value if sign == "-" else value
 
 
@@ -57,8 +62,10 @@ def parse_sequence(head: str, limit: int) -> Rounds:
     name = _name(words[0])
     numbers = [_number(word) for word in words[1:]]
     end = numbers[-1]
-    start = numbers[0] if len(numbers) > 1 else (1 if end >= 0 else -1)
-    step = numbers[1] if len(numbers) == 3 else (1 if end >= start else -1)
+    default_start = 1 if end >= 0 else -1
+    start = numbers[0] if len(numbers) > 1 else default_start
+    default_step = 1 if end >= start else -1
+    step = numbers[1] if len(numbers) == 3 else default_step
     if step == 0 or (end - start) * step < 0:
         raise SequenceError(f"steps of {step} from {start} never reach {end}", _SEQUENCE_FORM)
     if match["hex"] and min(start, end) < 0:

@@ -132,7 +132,9 @@ def integer(low: int, high: int, unit: str = "") -> Reader:
 
     @whole(low, high, unit)
     def read(words: Sequence[str]) -> int:
-        return (to_whole_seconds if unit == "s" else to_int)(words[1], 1, low, high)
+        if unit == "s":
+            return to_whole_seconds(words[1], 1, low, high)
+        return to_int(words[1], 1, low, high)
 
     return read
 

@@ -121,9 +121,13 @@ class Access(Struct, frozen=True, omit_defaults=True):
 
     def __str__(self) -> str:
         words = [*self.lists]
-        words += [f"client_connections {self.connections}"] if self.connections else []
-        words += [f"client_rate {self.rate}"] if self.rate else []
-        return ", ".join(words + ["client_refusal drop"] * self.silent)
+        if self.connections:
+            words.append(f"client_connections {self.connections}")
+        if self.rate:
+            words.append(f"client_rate {self.rate}")
+        if self.silent:
+            words.append("client_refusal drop")
+        return ", ".join(words)
 
 
 @final

@@ -89,9 +89,9 @@ def _statements(
     rest = list(words)
     while rest:
         negated = rest[0] == "!"
-        option = rest.pop(0) if not negated else rest.pop(1) if len(rest) > 1 else ""
         if negated:
             rest.pop(0)
+        option = rest.pop(0) if rest else ""
         values = [rest.pop(0)] if option in _IGNORED and rest else []
         while rest and not rest[0].startswith("-") and rest[0] != "!":
             values.append(rest.pop(0))
@@ -130,7 +130,8 @@ def _value(option: str, text: str) -> Any:
     match option:
         case "-s" | "-d":
             address, _, length = text.partition("/")
-            bits = int(length) if length.isdigit() else 128 if ":" in address else 32
+            host_bits = 128 if ":" in address else 32
+            bits = int(length) if length.isdigit() else host_bits
             return {"prefix": {"addr": address, "len": bits}}
         case "--dport" | "--dports" | "--sport" | "--sports":
             first, _, last = text.partition(":")

@@ -100,11 +100,7 @@ def contains(  # noqa: PLR0911 - one case a kind of value
         case {"elem": {"val": inner}}:
             return contains(inner, value, elements)
         case {"concat": [*parts]} if isinstance(value, tuple):
-            found = [
-                contains(part, element, elements)
-                for part, element in zip(parts, value, strict=False)
-            ]
-            return False if False in found else None if None in found else True
+            return _all(parts, value, elements)
         case {"prefix": {"addr": str(address), "len": int(length)}}:
             return isinstance(value, str) and ip_address(value) in _network(address, length)
         case {"range": [first, last]}:
@@ -123,9 +119,18 @@ def _network(address: str, length: int) -> IPv4Network | IPv6Network:
     return ip_network(f"{address}/{length}", strict=False)
 
 
+def _all(parts: Iterable[Any], values: Iterable[Any], elements: Elements) -> bool | None:
+    found = {contains(part, value, elements) for part, value in zip(parts, values, strict=False)}
+    if False in found:
+        return False
+    return None if None in found else True
+
+
 def _any(members: Iterable[Any], value: Any, elements: Elements) -> bool | None:
     found = {contains(member, value, elements) for member in members}
-    return True if True in found else None if None in found else False
+    if True in found:
+        return True
+    return None if None in found else False
 
 
 def _equal(right: str | int, value: Any) -> bool:

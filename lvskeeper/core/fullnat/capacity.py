@@ -120,7 +120,7 @@ class Room(Struct, frozen=True):
         ports = f"{self.last - self.first + 1} ports"
         if (self.first, self.last) != (FIRST_PORT, LAST_PORT):
             ports += f", {self.first}-{self.last}"
-        lips = f"{self.lips} local address{'es' * (self.lips != 1)}"
+        lips = "1 local address" if self.lips == 1 else f"{self.lips} local addresses"
         text = f"pool {self.pool}{family} has room for {self.per_server} connections to "
         per_server = f"each real server, and {self.total} to all {self.servers}"
         return f"{text}{per_server if self.servers > 1 else 'its real server'} ({lips} x {ports})"

@@ -136,7 +136,8 @@ def sending_chains(*, modern: bool) -> tuple[Chain, ...]:
     raw = [Rule(f"{_FLAGS} == syn goto {untracking.name}")]
     if modern:
         raw += [_unless(_NO_HANDSHAKE), *(_resetting_stale(*names) for names in _FAMILIES)]
-    return untracking, Chain(RAW_CHAIN, tuple(raw), "filter prerouting -300"), *[_STALE] * modern
+    chains = untracking, Chain(RAW_CHAIN, tuple(raw), "filter prerouting -300")
+    return (*chains, _STALE) if modern else chains
 
 
 # A server that still has an old connection from the same port answers the proxy's SYN with a bare

@@ -85,7 +85,8 @@ class Source(Struct, frozen=True):
         """
         if not self.pool:
             return PLAIN
-        return _chain_name(self.pool, self.ports, family) + ".client" * self.per_client
+        name = _chain_name(self.pool, self.ports, family)
+        return f"{name}.client" if self.per_client else name
 
 
 @lru_cache(maxsize=1024)  # cached because there are far more services than pools

@@ -101,7 +101,10 @@ class SynProxy(Struct, frozen=True, order=True):
         )
 
     def _flags(self) -> list[str]:
-        return ["timestamp"] * self.timestamp + ["sack-perm"] * self.sack
+        flags = ["timestamp"] if self.timestamp else []
+        if self.sack:
+            flags.append("sack-perm")
+        return flags
 
 
 @final

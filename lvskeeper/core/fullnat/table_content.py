@@ -61,7 +61,12 @@ class Content(Struct, frozen=True):
 
 def slot_of(key: ServiceKey) -> Slot:
     """Return the slot of the service *key* in FULLNAT's verdict maps."""
-    kind = "mark" if key.fwmark else "port" if key.port else "any"
+    if key.fwmark:
+        kind = "mark"
+    elif key.port:
+        kind = "port"
+    else:
+        kind = "any"
     return Slot(kind + family_digit(key.family), key)
 
 

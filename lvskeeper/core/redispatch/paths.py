@@ -120,7 +120,9 @@ class Path(NamedTuple):
             return f"typeof {self.tunnel_key(HEADER_SIZE[self.server_size])}"
         address = ADDRESS_TYPE[self.size]
         endpoint = f"{address} . inet_service"
-        return f"type {endpoint} . {endpoint}" + f" . {address}" * (self.method is not Method.NAT)
+        if self.method is Method.NAT:
+            return f"type {endpoint} . {endpoint}"
+        return f"type {endpoint} . {endpoint} . {address}"
 
     @property
     def served_name(self) -> str:

@@ -201,7 +201,7 @@ class Table:
         # Checks and probes have a socket; packets of clients have none.
         self._chain("syn", ("meta skuid >= 0 accept", *syns))
         self._chain("ack", acks)
-        alive = " update @alive { meta l4proto }" * bool(self._watched.cookies)
+        alive = " update @alive { meta l4proto }" if self._watched.cookies else ""
         rules = (
             # The FINs of lvskeeper have no ACK.
             f"tcp flags & (syn | rst | ack) == ack {'goto ack' if acks else 'accept'}",

@@ -101,4 +101,5 @@ class Tree:
         if position < 0 or start[: len(name := self._names[position])] != name:
             return position + 1, 0
         indexes = self._columns[position][2]
-        return position, (bisect_left if include else bisect_right)(indexes, start[len(name) :])
+        search = bisect_left if include else bisect_right
+        return position, search(indexes, start[len(name) :])

@@ -137,17 +137,19 @@ def _served(
             failing.append((key, f"{checker.spec}: {last.phase.value}: {last.detail}"))
         elif not last.ok and last.agent is None:
             undecided.add(key)  # the check will retry
+    if available:
+        why = ""
+    elif lacks:
+        why = f"the kernel refuses: {lacks[0]}"
+    else:
+        why = _why_down(virtual, table)
     return Served(
         name=spec.name,
         state=state,
         provides=tuple(map(str, spec.keys)),
         here=available,
         available=available,
-        why=""
-        if available
-        else f"the kernel refuses: {lacks[0]}"
-        if lacks
-        else _why_down(virtual, table),
+        why=why,
         # One healthy server proves that it serves; proving that all have failed needs a result from
         # each.
         decided=not (undecided.issuperset(serving) if serving else undecided),

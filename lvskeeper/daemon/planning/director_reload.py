@@ -314,7 +314,12 @@ def _syncs(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
     ):
         if before == after:
             continue
-        verb = "starts" if before is None else "ends" if after is None else "restarts"
+        if before is None:
+            verb = "starts"
+        elif after is None:
+            verb = "ends"
+        else:
+            verb = "restarts"
         more = "" if before is None else "; a fail-over during that time may lose connections"
         yield Change(f"{words} {verb}{more}", Effect.NOTHING, "settings")
     if old.state_sync == new.state_sync and old.moving != new.moving:

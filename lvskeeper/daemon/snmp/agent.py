@@ -141,7 +141,10 @@ class Agent:
             if start[: len(oid)] > oid or (end and oid >= end):
                 continue
             late = role is not None and time.monotonic() >= self._sources[role].expires
-            yield None if late and role and not self._renew(role) else self._mibs.trees.get(oid)
+            if late and role and not self._renew(role):
+                yield None
+            else:
+                yield self._mibs.trees.get(oid)
 
     def _renew(self, role: RoleName) -> bool:
         """Fetch a new view; return whether it came in time. A stale MASTER must never be shown."""

@@ -20,7 +20,9 @@ def command(script: Script | None) -> Value | None:
 
 def address_type(address: bytes) -> Value | None:
     """Return the InetAddressType of *address*."""
-    return integer(2 if len(address) == 16 else 1) if address else None
+    if not address:
+        return None
+    return integer(2 if len(address) == 16 else 1)
 
 
 GLOBAL: Final = Table[SnmpSpec]("", (*KEEPALIVED, 1), {

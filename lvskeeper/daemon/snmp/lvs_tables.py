@@ -54,7 +54,9 @@ class Virtual(NamedTuple):
     @property
     def kind(self) -> int:
         """Its virtualServerType."""
-        return GROUP if self.settings.group else FWMARK if self.spec.keys[0].fwmark else ADDRESS
+        if self.settings.group:
+            return GROUP
+        return FWMARK if self.spec.keys[0].fwmark else ADDRESS
 
 
 @final
@@ -152,10 +154,17 @@ def _is_range(member: Member) -> bool:
     return member.first != member.last
 
 
+def _member_type(member: Member) -> int:
+    """Return its virtualServerGroupMemberType: fwmark(1), ip(2) or iprange(3)."""
+    if member.fwmark:
+        return 1
+    return 3 if _is_range(member) else 2
+
+
 # fmt: off
 GROUPS: Final = Table[str]("virtualServerGroup", (*CHECK, 1, 1), {2: ("Name", text)})
 MEMBERS: Final = Table[Member]("virtualServerGroupMember", (*CHECK, 2, 1), {
-    2: ("Type", lambda row: integer(1 if row.fwmark else 3 if _is_range(row) else 2)),
+    2: ("Type", lambda row: integer(_member_type(row))),
     3: ("FwMark", lambda row: gauge(row.fwmark or None)),
     4: ("AddrType", lambda row: address_type(row.first)),
     5: ("Address", lambda row: None if _is_range(row) else octets(row.first)),

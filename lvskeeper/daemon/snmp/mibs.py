@@ -87,7 +87,10 @@ class Mibs:
             if role is view.role:
                 self.trees.pop(oid, None)
         with self._surviving(f"the values of the {view.role}"), contextlib.suppress(OperatorError):
-            (self._on_router if view.role is ROUTER else self._on_director)(view.body)
+            if view.role is ROUTER:
+                self._on_router(view.body)
+            else:
+                self._on_director(view.body)
         return self.release(view.role)
 
     def on_change(self, role: RoleName, change: Change) -> list[Trap]:

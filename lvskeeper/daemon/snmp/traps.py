@@ -108,4 +108,7 @@ class ServerTraps:
 
     def _note(self, change: Change, *, up: bool) -> None:
         if change.real_server and (down := self._down.get(change.virtual_server)) is not None:
-            (down.discard if up else down.add)(change.real_server)
+            if up:
+                down.discard(change.real_server)
+            else:
+                down.add(change.real_server)

@@ -52,7 +52,9 @@ class Instance(NamedTuple):
         return (address, self.links.indexes.get(device)) in self.links.addresses
 
     def _packed(self, address: str) -> bytes:
-        return parse_address(address) if address else bytes(16 if self.view.family == 6 else 4)
+        if address:
+            return parse_address(address)
+        return bytes(16 if self.view.family == 6 else 4)
 
 
 def instances_of(

@@ -174,7 +174,8 @@ class Receiver(_Socket):
     ) -> None:
         """Open the socket; *groups* defaults to the RFC 5798 group (``vrrp_mcast_group4``)."""
         if groups is None:
-            groups = (GROUP6 if family == 6 else GROUP4,) if interface else ()
+            group = GROUP6 if family == 6 else GROUP4
+            groups = (group,) if interface else ()
         try:
             with _raw_socket(family, protocol, interface) as raw:
                 _prepare_receiver(raw, family)

@@ -73,7 +73,8 @@ class Counts:
     def __str__(self) -> str:
         shares = ", ".join(f"{name} {count}" for name, count in sorted(self.servers.items()))
         errors = "; ".join(f"{count}x {text}" for text, count in self.errors.items())
-        return f"{self.sent} sent, {self.failed} failed ({shares})" + (f": {errors}" * bool(errors))
+        text = f"{self.sent} sent, {self.failed} failed ({shares})"
+        return f"{text}: {errors}" if errors else text
 
 
 def count(answers: list[Answer]) -> Counts:
@@ -100,7 +101,8 @@ class _Trace:
 
 async def _http(url: SplitResult, trace: _Trace, port: int) -> dict[str, Any]:
     host = url.hostname or ""
-    local = ("::" if ":" in host else "0.0.0.0", port) if port else None  # noqa: S104 - a client
+    any_address = "::" if ":" in host else "0.0.0.0"  # noqa: S104 - a client
+    local = (any_address, port) if port else None
     reader, writer = await asyncio.open_connection(
         host, url.port or 80, limit=PAGE_LIMIT, local_addr=local
     )

@@ -169,11 +169,11 @@ def _initramfs(machine: Machine, image: Path) -> bytes:
     agent = shlex.join([os.path.realpath(sys.executable), "-I", "-S", guest.__file__])
     quoted_path = shlex.quote(f"/new/lib/modules/{modules.name}")
     source = shlex.quote(f"/layers/lower{modules}")
+    mount_modules = f"mkdir -p {quoted_path}; mount --bind {source} {quoted_path}"
     init = INIT.format(
         mount_root=MOUNT_SHARED if shared else MOUNT_IMAGE,
         # A kernel that is not installed has its modules elsewhere
-        mount_modules=f"mkdir -p {quoted_path}; mount --bind {source} {quoted_path}"
-        * modules.is_dir(),
+        mount_modules=mount_modules if modules.is_dir() else "",
         agent=shlex.quote(f"{agent}; exit"),
     )
     drivers = (*DRIVERS, *(SHARED_DRIVERS if shared else IMAGE_DRIVERS))

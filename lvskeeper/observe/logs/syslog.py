@@ -95,7 +95,7 @@ class SyslogStream:
             if (connected := self._connected()) is None:
                 break
             # On a stream a NUL ends each line, as with glibc.
-            whole = data + b"\0" * (connected.type is socket.SOCK_STREAM)
+            whole = data + b"\0" if connected.type is socket.SOCK_STREAM else data
             try:
                 if connected.send(whole, socket.MSG_NOSIGNAL) == len(whole):
                     return

@@ -158,7 +158,7 @@ def _connections(facts: Facts) -> Iterable[Sample]:
                 service,
                 _endpoint(backend.server, backend.server_port),
             )
-            of_mark = service + " inet6" * (":" in backend.server)
+            of_mark = f"{service} inet6" if ":" in backend.server else service
             name = names.get(of_mark if backend.mark else f"{labels[0]} {service}", "")
             yield (*labels, "active", name), float(backend.active)
             yield (*labels, "inactive", name), float(backend.inactive)

@@ -55,11 +55,13 @@ def verdict(snapshot: Snapshot) -> tuple[str, str]:
     if lost:
         return f"{lost} of {count(len(virtuals), 'service')} not served; {of_servers}", "bad"
     found = sum(1 for _ in problem_lines(snapshot))
-    parts = [f"{count(len(virtuals), 'service')} up; {of_servers}"] * bool(virtuals)
+    parts = [f"{count(len(virtuals), 'service')} up; {of_servers}"] if virtuals else []
     parts.append(count(found, "problem") if found else "no problem")
     text = "; ".join(parts)
-    urgent = snapshot.mismatches
-    return text[:1].upper() + text[1:], "bad" if urgent else "warn" if found else "good"
+    text = text[:1].upper() + text[1:]
+    if snapshot.mismatches:
+        return text, "bad"
+    return text, "warn" if found else "good"
 
 
 def directors(snapshot: Snapshot) -> Element:

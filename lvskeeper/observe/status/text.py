@@ -205,9 +205,9 @@ def why_instance(instance: InstanceView) -> str:
     usual = "healthy, and no other router is master" if instance.held else instance.cause
     counted = {term.name for term in instance.terms}
     failed = ", ".join(name for name in instance.lowered_by if name not in counted)
-    priority = f"priority {priority_text(instance)}" + f", because {failed} has failed" * bool(
-        failed
-    )
+    priority = f"priority {priority_text(instance)}"
+    if failed:
+        priority += f", because {failed} has failed"
     return priority if instance.terms or failed else usual
 
 
@@ -348,7 +348,9 @@ def server_state(server: ServerView) -> str:
         return "SUSPECT"
     if server.silent:
         return "SILENT"
-    return "DOWN" if not server.up else "up" if server.serving else "idle"
+    if not server.up:
+        return "DOWN"
+    return "up" if server.serving else "idle"
 
 
 def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide: bool) -> list[str]:
@@ -530,7 +532,9 @@ def _connections_past_director(snapshot: Snapshot) -> int:
 
 
 def _whether(known: bool | None, yes: str = "yes", no: str = "no") -> str:
-    return "unknown" if known is None else yes if known else no
+    if known is None:
+        return "unknown"
+    return yes if known else no
 
 
 def _virtuals(snapshot: Snapshot) -> Iterable[VirtualView]:

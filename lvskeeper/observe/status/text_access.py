@@ -18,7 +18,9 @@ def causes_text(view: RefusedView) -> str:
 
 def refused_table(view: AccessView | None, age: float | None, *, wide: bool = False) -> Section:
     """Return the table of the virtual servers with access rules."""
-    head = ("VIRTUAL SERVER", "REFUSED", "LAST", "CAUSES", "BUSIEST", *(("RULES",) * wide))
+    head: tuple[str, ...] = ("VIRTUAL SERVER", "REFUSED", "LAST", "CAUSES", "BUSIEST")
+    if wide:
+        head += ("RULES",)
     rows = []
     if view:
         for refusal in view.refused:
@@ -32,10 +34,9 @@ def refused_table(view: AccessView | None, age: float | None, *, wide: bool = Fa
                 str(sum(refusal.packets.values())),
                 last,
                 causes_text(refusal),
+                busiest_text(refusal.busiest, 5 if wide else 2),
             ]
-            rows.append(
-                [*row, busiest_text(refusal.busiest, 5 if wide else 2), *([refusal.rules] * wide)]
-            )
+            rows.append([*row, refusal.rules] if wide else row)
     return Section("Refused packets", head, rows, age, "no virtual server has access rules")
 
 

@@ -53,7 +53,7 @@ def format_age(seconds: float | None) -> str:
 
 def count(number: int, thing: str) -> str:
     """Return ``1 server``, ``3 servers``."""
-    return f"{number} {thing}{'s' * (number != 1)}"
+    return f"1 {thing}" if number == 1 else f"{number} {thing}s"
 
 
 def in_words(names: Sequence[str], *, shown: int = 3) -> str:

@@ -230,14 +230,15 @@ class Snapshot(msgspec.Struct, frozen=True):
         router = self.router
         if router is not None and cluster is not None and cluster.two_masters:
             known = {found.instance: found for found in cluster.two_masters}
-            instances = (
-                replace(instance, contention=str(found), contention_for=found.for_seconds)
-                if (found := known.get(instance.name))
-                and not instance.contention
-                and (instance.held or cluster.own not in found.nodes)
-                else instance
-                for instance in router.instances
-            )
+            instances = list(router.instances)
+            for at, instance in enumerate(instances):
+                found = known.get(instance.name)
+                if not found or instance.contention:
+                    continue
+                if instance.held or cluster.own not in found.nodes:
+                    instances[at] = replace(
+                        instance, contention=str(found), contention_for=found.for_seconds
+                    )
             router = replace(router, instances=tuple(instances))
         return replace(self, router=router, cluster=cluster)
 

@@ -117,8 +117,10 @@ class Probing:
             news = True
         news |= self._mark_suspects(now, all_of_them=news)
         self._start_checks()
-        needed = self._servers.index.by_target or self.suspects.failing or self._reported
-        (self.is_needed.set if needed else self.is_needed.clear)()
+        if self._servers.index.by_target or self.suspects.failing or self._reported:
+            self.is_needed.set()
+        else:
+            self.is_needed.clear()
         return news
 
     def is_suspect(self, member: PoolMember) -> bool:

@@ -178,7 +178,8 @@ class TargetIndex:
                 end = server.key_in(key) if path.translates else DestKey(server.address, key.port)
                 service = None if method is Method.NAT else DestKey(key.address, key.port)
                 target = _target(server, end, key.address)
-                port = key.port if has_ports and not (path.translates and server.port) else 0
+                one_server_port = path.translates and server.port
+                port = key.port if has_ports and not one_server_port else 0
                 member = PoolMember(virtual.name, server_key(server), service, target, port)
                 if member not in members:
                     members.add(member)

@@ -345,18 +345,21 @@ class Overrides:
         seen = [left for left in polls if left is not None]
         left = Left(sum(part.connections for part in seen), sum(part.templates for part in seen))
         ends = [self._drain_ends.get((subject.virtual, server), -inf) for server in servers]
+        state, note = "set", ""
+        if order.drains:
+            state = "draining" if waits else "drained"
+        if virtual and waits:
+            note = service_of(virtual, kernel or _Kernel()).note(left if seen else None)
         return OverrideView(
             order.kind.value,
-            ("draining" if waits else "drained") if order.drains else "set",
+            state,
             order.weight,
             max(0.0, now - order.since),  # the time of day may not be set yet
             None if order.until is None else max(0.0, order.until - now),
             None if order.deadline is None or not waits else max(0.0, order.deadline - now),
             left.connections if seen else None,
             left.templates if seen else None,
-            service_of(virtual, kernel or _Kernel()).note(left if seen else None)
-            if virtual and waits
-            else "",
+            note,
             self._author(order),
             order.reason,
             now - max(ends) if ends and min(ends) >= order.since else None,

@@ -425,4 +425,6 @@ class ConntrackSync(Component):
 
 
 def _tristate(known: bool | None) -> str:
-    return "unknown" if known is None else "yes" if known else "no"
+    if known is None:
+        return "unknown"
+    return "yes" if known else "no"

@@ -55,7 +55,9 @@ class IpvsSync(Component):
     def running(self) -> str:
         """The running daemons of the director: ``master``, ``backup``, ``both`` or ``none``."""
         states = [state.name.lower() for state in self._own]
-        return "both" if len(states) > 1 else states[0] if states else "none"
+        if len(states) > 1:
+            return "both"
+        return states[0] if states else "none"
 
     @property
     def lacking(self) -> bool:
@@ -128,7 +130,9 @@ class IpvsSync(Component):
 
     async def _exchange_beats(self) -> None:
         sync = self._director.spec.state_sync
-        daemon = self._spec.daemon if self._spec and sync and sync.direct and self._own else None
+        daemon = None
+        if self._spec and self._own and sync and sync.direct:
+            daemon = self._spec.daemon
         if self._link is not None and self._link.daemon != daemon:
             self._drop_link()
         if daemon is not None:
