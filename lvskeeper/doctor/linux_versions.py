@@ -88,7 +88,7 @@ FEATURES: Final = (
         "`on_server_down reset`", "5.12", _server(lambda server: server.reset_after is not None)
     ),
     Feature(
-        "checks that refused clients start",
+        "probing a real server as soon as it refuses a client",
         "5.12",
         _server(lambda server: server.checks and server.forward in {Forward.NAT, Forward.FULLNAT}),
     ),
