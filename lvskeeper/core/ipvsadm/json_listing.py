@@ -16,17 +16,32 @@ Text: TypeAlias = Callable[[bytes], str]
 """Returns the text of an address."""
 
 WANTED: Final = (
-    decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.TUNNEL_TYPE, decode_rows.TUNNEL_PORT, decode_rows.TUNNEL_FLAGS,
-    decode_rows.UPPER, decode_rows.LOWER, decode_rows.ACTIVE, decode_rows.INACTIVE, decode_rows.TEMPLATES,
-)  # fmt: skip
+    decode_rows.FORWARD,
+    decode_rows.WEIGHT,
+    decode_rows.TUNNEL_TYPE,
+    decode_rows.TUNNEL_PORT,
+    decode_rows.TUNNEL_FLAGS,
+    decode_rows.UPPER,
+    decode_rows.LOWER,
+    decode_rows.ACTIVE,
+    decode_rows.INACTIVE,
+    decode_rows.TEMPLATES,
+)
 """Attributes of real servers that it shows."""
 
 _FORWARDS: Final = ("masq", "local", "tunnel", "route", "bypass", "fullnat", "", "")
 _COUNTERS: Final = (
-    "connections", "packets_in", "packets_out", "bytes_in", "bytes_out", "connections_per_second",
-    "packets_in_per_second", "packets_out_per_second", "bytes_in_per_second",
+    "connections",
+    "packets_in",
+    "packets_out",
+    "bytes_in",
+    "bytes_out",
+    "connections_per_second",
+    "packets_in_per_second",
+    "packets_out_per_second",
+    "bytes_in_per_second",
     "bytes_out_per_second",
-)  # fmt: skip
+)
 
 
 def service_text(service: Service, rows: Sequence[Row], address: Text) -> str:

@@ -215,7 +215,8 @@ _VIEWS: Final = {
         f"{_HEAD} Scheduler Flags\n"
         f"{_SERVERS}           Forward TunnelInfo    Weight ActiveConn InActConn\n",
         (
-            decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.TUNNEL_TYPE, decode_rows.TUNNEL_PORT, decode_rows.TUNNEL_FLAGS,
+            decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.TUNNEL_TYPE,
+            decode_rows.TUNNEL_PORT, decode_rows.TUNNEL_FLAGS,
             decode_rows.ACTIVE, decode_rows.INACTIVE,
         ),
         None,

@@ -24,9 +24,14 @@ from lvskeeper.core.ipvsadm.request import (
 from lvskeeper.core.ipvsadm.table import Service
 
 WANTED: Final = (
-    decode_rows.FORWARD, decode_rows.WEIGHT, decode_rows.TUNNEL_TYPE, decode_rows.TUNNEL_PORT, decode_rows.TUNNEL_FLAGS,
-    decode_rows.UPPER, decode_rows.LOWER,
-)  # fmt: skip
+    decode_rows.FORWARD,
+    decode_rows.WEIGHT,
+    decode_rows.TUNNEL_TYPE,
+    decode_rows.TUNNEL_PORT,
+    decode_rows.TUNNEL_FLAGS,
+    decode_rows.UPPER,
+    decode_rows.LOWER,
+)
 """Attributes of real servers that rules need."""
 
 _OPTIONS: Final = {TCP: "-t", UDP: "-u", SCTP: "--sctp-service"}

@@ -247,7 +247,7 @@ def test_counters_are_read_as_they_were_written() -> None:
             if kind in {7, 8, 9}:
                 filled[at:stop] = numbers.randbytes(stop - at)
                 connections.append(int.from_bytes(filled[at:stop], "little"))
-            elif kind in {10, 12}:  # those of 64 bits come last, and win
+            elif kind in {10, 12}:  # the 64-bit counters come last, and are used
                 counters = []
                 for _, first, last in walk(data, at, stop):
                     filled[first:last] = numbers.randbytes(last - first)
