@@ -1,5 +1,6 @@
 """A keyword of the configuration language, and functions to define keywords in a table."""
 
+from collections.abc import Sequence
 from enum import Enum
 from typing import Final, final
 
@@ -7,7 +8,8 @@ from msgspec import Struct
 from msgspec.structs import force_setattr, replace
 
 from lvskeeper.config.values import readers
-from lvskeeper.config.values.value_type import ValueType, type_of
+from lvskeeper.config.values.value_error import BadValueError
+from lvskeeper.config.values.value_type import ValueType, is_open_ended, type_of
 
 OWN: Final = "L"
 """The origin of lvskeeper's own keywords; :mod:`.origin` has the list of keepalived's."""
@@ -25,6 +27,15 @@ class Status(Enum):
 
 
 @final
+class Secret(Enum):
+    """The part after a keyword that no diagnostic may show."""
+
+    VALUE = "everything; in a block, every line without a known keyword"
+    KEY = "everything but the number of the key, or the path of its file"
+    ARGUMENTS = "the arguments of the program"
+
+
+@final
 class Keyword(Struct, frozen=True):
     """A keyword in a block."""
 
@@ -32,9 +43,11 @@ class Keyword(Struct, frozen=True):
     args: str
     doc: str
     read: readers.Reader | None = None
+    """Reader of its value; call it through :meth:`parse`."""
     min_words: int = 1
     """Minimum number of words, including the keyword."""
     max_words: int = 2
+    """Maximum number of words; further words get a warning."""
     default: str = ""
     key: str = ""
     """Field of the model; default: the name of the keyword."""
@@ -60,6 +73,8 @@ class Keyword(Struct, frozen=True):
     """Whether it can be repeated; the model has all values."""
     as_keepalived: bool = False
     """Whether it has an effect under the name keepalived, although it is NOTED."""
+    secret: Secret | None = None
+    """What diagnostics hide after its name, in every block."""
 
     def __post_init__(self) -> None:
         if not self.key:
@@ -71,6 +86,18 @@ class Keyword(Struct, frozen=True):
         reader = self.entries or self.read
         return type_of(reader) if reader else None
 
+    def parse(self, words: Sequence[str]) -> object:
+        """Return the value of a line; the reader gets only a number of words that it expects.
+
+        Raises :class:`BadValueError`.
+        """
+        assert self.read is not None
+        if len(words) < self.min_words:
+            raise BadValueError(len(words) - 1, f"a value is missing: {self.name} {self.args}")
+        if len(words) > self.max_words and not is_open_ended(self.read):
+            words = words[: self.max_words]
+        return self.read(words)
+
 
 def noted(keyword: Keyword, reason: str) -> Keyword:
     """Return *keyword* as one without effect; the warning contains *reason*."""
@@ -80,6 +107,11 @@ def noted(keyword: Keyword, reason: str) -> Keyword:
 def refuse(keyword: Keyword, reason: str) -> Keyword:
     """Return *keyword* as unsupported; *reason* says what to do."""
     return replace(keyword, status=Status.REFUSED, reason=reason)
+
+
+def secret(keyword: Keyword, part: Secret = Secret.VALUE) -> Keyword:
+    """Return *keyword* as one whose value no diagnostic shows."""
+    return replace(keyword, secret=part)
 
 
 def old(keyword: Keyword, name: str, *, origin: str = "") -> Keyword:
@@ -146,6 +178,7 @@ def command(name: str, doc: str) -> Keyword:
         min_words=2,
         max_words=99,
         whole=True,
+        secret=Secret.ARGUMENTS,
     )
 
 
