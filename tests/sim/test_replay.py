@@ -108,8 +108,10 @@ def test_a_recording_of_a_version_that_took_over_in_one_step_replays() -> None:
 
 
 def test_a_checkpoint_has_all_of_an_instance_that_a_transition_depends_on() -> None:
-    left_out = {"verdict", "renewal", "reported_peers", "watch", "out", "own_advert", "repetition"}
-    assert set(InstanceState.__struct_fields__) - set(Checkpoint._fields) == left_out
+    derived = {"tracking", "renewal", "effects", "own_advert", "repetition"}
+    only_for_logs = {"reported_peers", "contention_watch"}
+    saved = {"current" if name == "state" else name for name in Checkpoint._fields}
+    assert set(InstanceState.__struct_fields__) - saved == derived | only_for_logs
 
 
 def test_a_resumed_backup_still_expects_the_last_advert_of_the_former_master() -> None:

@@ -239,7 +239,7 @@ def test_what_is_illegal() -> None:
 
 
 def snapshot(vi: Instance) -> tuple[object, ...]:
-    return tuple(repr(getattr(vi._record, name)) for name in vi._record.__slots__)
+    return tuple(repr(getattr(vi._state, name)) for name in vi._state.__slots__)
 
 
 @pytest.mark.parametrize(("state", "kind"), ILLEGAL)

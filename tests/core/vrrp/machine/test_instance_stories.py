@@ -201,7 +201,7 @@ def test_many_strangers_take_no_memory() -> None:
     vi = master(spec())
     for number in range(200):
         vi.on_advert(advert(50), parse_address(f"198.51.100.{number}"), 110 + number / 1000)
-    assert len(vi._record.watch._claims) == 8
+    assert len(vi._state.contention_watch._claims) == 8
 
 
 # Options of elections
