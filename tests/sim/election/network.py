@@ -95,8 +95,10 @@ class Network:
 
     def announce(self, machine, link, virtual):
         own = machine.ports[link]
+        # A cloud follows its API, which a machine cannot call if its firewall lets nothing out.
+        calls_api = self.cloud and SERVICE not in own.filters[OUT]
         for neighbour in self.neighbours.values():
-            if self.cloud or self.carries(own, neighbour, FRAME):  # a cloud follows its API
+            if calls_api or self.carries(own, neighbour, FRAME):
                 neighbour.cache[virtual] = machine
         self.send(machine, link, FRAME, lambda other: other.on_claim(link, virtual, machine))
 
