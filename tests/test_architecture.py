@@ -38,9 +38,10 @@ def test_the_diagram_follows_from_the_transition_table():
     "path", sorted(set(re.findall(r"`([a-z_/]+(?:\.py|/))`", PAGE.read_text())))
 )
 def test_the_files_that_it_names_exist(path):
-    found = (
-        list(PACKAGE.rglob(path.rstrip("/"))) if "/" not in path.rstrip("/") else [PACKAGE / path]
-    )
+    if "/" in path.rstrip("/"):
+        found = [(ROOT if path.startswith("tests/") else PACKAGE) / path]
+    else:
+        found = list(PACKAGE.rglob(path.rstrip("/")))
     assert any(one.exists() for one in found)
 
 

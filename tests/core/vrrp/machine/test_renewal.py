@@ -70,7 +70,7 @@ def test_the_same_advert_again_takes_the_short_way() -> None:
 def test_the_fast_path_of_a_master_does_what_its_timer_does(steps):
     fast, plain = master(spec()), master(spec())
     for step in (0.0, *steps):
-        now = max(plain.deadline(), plain.checkpoint().seen)
+        now = max(plain.deadline(), plain.checkpoint().last_event_at)
         if isinstance(step, str):
             received = advert(50 if step == "weaker" else 0)
             assert fast.on_advert(received, LOW, now) == plain.on_advert(received, LOW, now)
