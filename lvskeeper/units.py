@@ -36,6 +36,11 @@ def parse_address(text: str) -> Address:
     return Address(ip_address(text).packed)
 
 
+def is_link_local(address: Address) -> bool:
+    """Return whether *address* is in fe80::/64, so that each link may have it."""
+    return len(address) == 16 and address.startswith(b"\xfe\x80")
+
+
 def address_text(address: Address) -> str:
     """Return the text of *address*, or an empty string for ``NO_ADDRESS``."""
     return format_address(address) if address != NO_ADDRESS else ""

@@ -1,6 +1,7 @@
 """The settings of VRRP instances and sync groups, as the router role receives them."""
 
 from enum import Enum
+from itertools import filterfalse
 from typing import final
 from zlib import crc32
 
@@ -9,7 +10,7 @@ from msgspec import Struct, field
 from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.units import NO_ADDRESS, Address, is_link_local
 
 
 @final
@@ -97,9 +98,13 @@ class InstanceSpec(Struct, frozen=True):
         return crc32(bytes((self.key.family, self.key.vrid)) + min(self.addresses, default=b""))
 
     @property
-    def place(self) -> int:
-        """A second number, for the time in which the directors' files have other addresses."""
-        return crc32(bytes((self.key.family, self.key.vrid)) + self.key.interface.encode())
+    def second_number(self) -> int:
+        """A number for the time in which one director's file has a lower address; 0 for none.
+
+        Like the first, it is equal only if the instances share an address.
+        """
+        highest = max(filterfalse(is_link_local, self.addresses), default=None)
+        return crc32(bytes((self.key.family, self.key.vrid)) + highest) if highest else 0
 
     @property
     def owner(self) -> bool:

@@ -9,6 +9,7 @@ from sim.election.setups import KEEPALIVED
 
 from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT, LOWEST, OWNER, master_down_time
 from lvskeeper.core.vrrp.order import Proof
+from lvskeeper.daemon.router.handover.inquiry import STOP_ANSWER_TIMEOUT
 
 NO_EVIDENCE = "nothing shows that the master can serve"
 BRIEF_FAULT = "a link fails for a few seconds"
@@ -62,7 +63,7 @@ def limit_of(setup, story, own, violation):
         and OWNER in setup.priorities
         and (setup.waits or bool(ORDERS & names) or "no_ports" in names)
         and last == "restart"
-        and own.recovery <= 1 + (FIRST_ADVERT + 0.2) * setup.interval,
+        and own.recovery <= 1 + STOP_ANSWER_TIMEOUT + (FIRST_ADVERT + 0.2) * setup.interval,
         NO_CONDITION: KEEPALIVED in setup.versions
         and bool(names & {"force", "no_ports"})
         and any(machine.plain and not machine.healthy for machine in holders),

@@ -46,8 +46,8 @@ class UnitReport(NamedTuple):
 class Detail(Struct, frozen=True, array_like=True):
     """The rest of a :class:`UnitReport`."""
 
-    places: tuple[int, ...]
-    """The :attr:`~.InstanceSpec.place` of each instance."""
+    second_numbers: tuple[int, ...]
+    """The :attr:`~.InstanceSpec.second_number` of each instance."""
     condition: Condition
     vouches: bool = True
     """Whether it has evidence that it can serve, so that copies of its adverts may count."""

@@ -6,6 +6,7 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.links.heartbeat import Detail, Heartbeat, UnitReport
+from lvskeeper.core.vrrp.links.numbers import Numbers
 from lvskeeper.core.vrrp.links.spec import MIN_INTERVAL, MISSED
 from lvskeeper.units import Address
 
@@ -65,7 +66,7 @@ class Peer:
         self.datagrams: Final[dict[str, float]] = {}
         """By link, when its last heartbeat arrived there as UDP."""
         self.numbers: Final[dict[int, int]] = {}
-        """The numbers of its instances by their places."""
+        """The numbers of its instances by their second numbers."""
         self.sources: Final[dict[int, Address]] = {}
         """The source addresses of its adverts by the numbers of the instances."""
         self.has_news = False
@@ -91,9 +92,10 @@ class Peer:
         """Return whether it has echoed a recent heartbeat, which no replay of old ones can do."""
         return any(now - sent <= FRESH_TIMEOUT for sent in (self.latest, *self.echoes.values()))
 
-    def report(self, spec_number: int, place: int, now: float) -> Reported | None:
-        """Return its report on the instance with that number, or else on that at *place*."""
-        for number in (spec_number, self.numbers.get(place, spec_number)):
+    def report(self, own: Numbers, now: float) -> Reported | None:
+        """Return its report on the instance that has one of the numbers *own*."""
+        other = self.numbers.get(own.second, own.first) if own.second else own.first
+        for number in (own.first, other):
             found = self._reports.get(number)
             if found and now - found.received <= REPORT_TIMEOUTS * self.timeout:
                 return found
@@ -132,7 +134,7 @@ class Peer:
                 self.has_news |= known is None or known.state != reported.state
                 self._reports[number] = reported
             if detail is not None:
-                self.numbers.update(zip(detail.places, report.instances, strict=False))
+                self.numbers.update(zip(detail.second_numbers, report.instances, strict=False))
         for copy in heartbeat.adverts:
             self.has_news |= self.sources.get(copy.instance) != copy.source
             self.sources[copy.instance] = Address(copy.source)

@@ -13,6 +13,7 @@ from lvskeeper.core.vrrp.links.evidence import Evidence
 from lvskeeper.core.vrrp.links.heartbeat import CopiedAdvert, Detail, Heartbeat, UnitReport
 from lvskeeper.core.vrrp.links.ip_test import LATE_ANSWER
 from lvskeeper.core.vrrp.links.link import Link
+from lvskeeper.core.vrrp.links.numbers import Numbers
 from lvskeeper.core.vrrp.links.peers import Peers
 from lvskeeper.core.vrrp.links.spec import MAX_INTERVAL, MISSED, WatchSpec
 from lvskeeper.core.vrrp.order import Condition
@@ -52,14 +53,14 @@ class Sender:
         self._serials: Final = count()
         self._turn = 0
 
-    def configure(self, spec: WatchSpec, numbers: Mapping[InstanceKey, tuple[int, int]]) -> None:
-        """Continue with *spec*; *numbers* has the number and the place of each instance."""
+    def configure(self, spec: WatchSpec, numbers: Mapping[InstanceKey, Numbers]) -> None:
+        """Continue with *spec*; *numbers* names each instance."""
         self._spec, self._numbers = spec, numbers
         self._parts: list[list[_Alike]] = [[]]
         # The directors may have other names for a link, but not other addresses on it.
         self._networks = {name: crc32(name.encode()) for unit in spec.units for name in unit.links}
         for key in sorted(numbers, key=numbers.__getitem__, reverse=True):
-            self._networks[key.interface] = numbers[key][0]
+            self._networks[key.interface] = numbers[key].first
         self._known_networks = set(self._networks.values())
 
     def is_for(self, link: str, heartbeat: Heartbeat) -> bool:
@@ -73,17 +74,20 @@ class Sender:
         """Report the *own* conditions from now on, in parts that fit into a heartbeat."""
         groups: dict[tuple[tuple[str, ...], Detail], list[tuple[int, int]]] = {}
         for key, found in evidence.items():
+            if not (named := self._numbers[key]).has_reports:
+                continue
             tested = found.ip_test is not None and found.ip_test.has_result
             detail = Detail((), own[key], found.vouches, found.doubts, tested, found.has_adverts)
-            groups.setdefault((found.unit.links, detail), []).append(self._numbers[key])
+            groups.setdefault((found.unit.links, detail), []).append((named.first, named.second))
         self._parts, size, step = [[]], 0, wire.MAX_REPORTED - wire.REPORT_SIZE
         for (links, detail), members in groups.items():
             for at in range(0, len(members), step):
-                numbers, places = zip(*members[at : at + step], strict=True)
+                numbers, seconds = zip(*members[at : at + step], strict=True)
                 if (size := size + len(numbers) + wire.REPORT_SIZE) > wire.MAX_REPORTED:
                     self._parts.append([])
                     size = len(numbers) + wire.REPORT_SIZE
-                self._parts[-1].append(_Alike(links, numbers, replace(detail, places=places)))
+                whole = replace(detail, second_numbers=seconds)
+                self._parts[-1].append(_Alike(links, numbers, whole))
 
     def reports(self, links: Mapping[str, Link], now: float) -> Iterator[Send]:
         """Yield the regular heartbeats."""

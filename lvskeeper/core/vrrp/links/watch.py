@@ -16,6 +16,7 @@ from lvskeeper.core.vrrp.links.evidence import Evidence, Situation, unanswered
 from lvskeeper.core.vrrp.links.heartbeat import CopiedAdvert, Heartbeat, Neighbours
 from lvskeeper.core.vrrp.links.ip_test import ANSWER_TIMEOUT, IpSigns
 from lvskeeper.core.vrrp.links.link import Link
+from lvskeeper.core.vrrp.links.numbers import numbers_of
 from lvskeeper.core.vrrp.links.peers import Peer, Peers
 from lvskeeper.core.vrrp.links.sender import OTHER_WAYS, Send, Sender
 from lvskeeper.core.vrrp.links.spec import MISSED, Unit, WatchSpec
@@ -88,12 +89,8 @@ class LinkWatch:
         """Continue with another configuration."""
         self.spec = spec
         self._specs = {instance.key: instance for instance in instances}
-        self._numbers = {key: (found.number, found.place) for key, found in self._specs.items()}
-        keys: dict[int, list[InstanceKey]] = {}
-        for key, (number, _) in self._numbers.items():
-            keys.setdefault(number, []).append(key)
-        # Instances that differ only in their interface cannot be found in a heartbeat.
-        self._keys = {number: same[0] for number, same in keys.items() if len(same) == 1}
+        self._numbers = numbers_of(self._specs.values(), spec.units)
+        self._keys = {found.first: key for key, found in self._numbers.items() if found.has_copies}
         known = {evidence.unit: evidence for evidence in self.evidence.values()}
         self._units = [known.get(unit) or Evidence(unit) for unit in spec.units]
         self.evidence = {key: found for found in self._units for key in found.unit.members}
@@ -180,9 +177,9 @@ class LinkWatch:
     def _key_of(self, peer: Peer, number: int, now: float) -> InstanceKey | None:
         if (key := self._keys.get(number)) is not None:
             return key
-        for key, (own, place) in self._numbers.items():
-            if peer.numbers.get(place) == number:
-                found = peer.report(own, place, now)
+        for key, own in self._numbers.items():
+            if own.second and peer.numbers.get(own.second) == number:
+                found = peer.report(own, now)
                 return key if found and number in found.report.instances else None
         return None
 
@@ -204,9 +201,10 @@ class LinkWatch:
         """
         self._adverts.update((key, (priority, source)) for key, priority, source in adverts)
         copies = [
-            CopiedAdvert(self._numbers[key][0], priority, self._specs[key].interval, source)
+            CopiedAdvert(self._numbers[key].first, priority, self._specs[key].interval, source)
             for key, priority, source in adverts
             if key in self.evidence
+            and self._numbers[key].has_copies
             and (not priority or key not in masters or self.evidence[key].copies(mute=key in mute))
         ]
         return [*self._sender.copies(copies, self.links, now)]
@@ -319,9 +317,15 @@ class LinkWatch:
         """Return the links among *names* that can be tested."""
         return [self.links[name] for name in names if name in self.links]
 
+    def is_ambiguous(self, key: InstanceKey) -> bool:
+        """Return whether heartbeats cannot name the instance *key*."""
+        return not self._numbers[key].has_reports
+
     def rivals(self, key: InstanceKey, now: float) -> list[Rival]:
         """Return the peers that have the instance *key*."""
-        found = ((peer, peer.report(*self._numbers[key], now)) for peer in self.peers.alive(now))
+        if not (numbers := self._numbers[key]).has_reports:
+            return []
+        found = ((peer, peer.report(numbers, now)) for peer in self.peers.alive(now))
         return [Rival(peer, reported) for peer, reported in found if reported]
 
     def conditions(
@@ -330,7 +334,7 @@ class LinkWatch:
         """Yield the conditions of the peers; it may need their *answers* to questions."""
         for rival in self.rivals(key, now):
             peer = rival.peer
-            source = peer.sources.get(self._numbers[key][0]) or Address(b"%d" % peer.node)
+            source = peer.sources.get(self._numbers[key].first) or Address(b"%d" % peer.node)
             yield self.evidence[key].condition_of(rival, source, answers.get(source))
 
     def postpone(self, instance: Instance, now: float) -> tuple[float, str] | None:

@@ -166,12 +166,15 @@ class SilentLinks(Component):
         """Yield what ``watch_links`` knows about the instance *key*."""
         if (watch := self._watch) is None or (evidence := watch.evidence.get(key)) is None:
             return
+        if watch.is_ambiguous(key):
+            yield "another instance has the same VRID and lowest address, so VRRP alone decides"
+            return
         peers = {peer.node: peer for peer in watch.peers.alive(now)}
         for node, name in watch.spec.names.items():
             if (peer := peers.get(node)) is None:
                 yield self._no_heartbeats(name, now)
             elif peer not in (rival.peer for rival in watch.rivals(key, now)):
-                yield f"{name} has no instance with this VRID, on this link or with these addresses"
+                yield f"{name} has no instance with this VRID and these addresses"
             else:
                 links = watch.links_of(evidence.unit.links)
                 silent = [link for link in links if peer in _silent_peers(watch, link, now)]

@@ -17,7 +17,7 @@ from lvskeeper.kernel.network.heartbeat_sockets import DatagramSocket, FrameSock
 from lvskeeper.kernel.network.ip_signs import Pinger, TrafficTap
 from lvskeeper.kernel.network.link_prober import LinkProber
 from lvskeeper.kernel.network.neighbour_table import recent_neighbours
-from lvskeeper.units import NO_ADDRESS, Address, parse_address
+from lvskeeper.units import NO_ADDRESS, Address, is_link_local, parse_address
 
 MAX_SURVEYED: Final = 8
 """Links whose neighbours one survey reads; more of them take turns."""
@@ -70,7 +70,7 @@ class Transport:
         self._virtual_networks = {}
         for item in spec.instances:
             for held in item.addresses:
-                if held.prefix < 8 * len(held.address) and not _is_link_local(held.address):
+                if held.prefix < 8 * len(held.address) and not is_link_local(held.address):
                     name = item.other_links.get(held.device, item.spec.key.interface)
                     self._virtual_networks.setdefault(name, {})[held.address, held.prefix] = None
         self._peers = {address: self._peers.get(address, OTHER_WAYS) for address in config.peers}
@@ -146,7 +146,7 @@ class Transport:
                 routed = (hop for hop, index in hops.values() if index == link.index)
                 # The bridge or port that fails has a link-local address itself, and would answer.
                 recent = recent_neighbours(link.index, 2 * MAX_NEIGHBOURS)
-                found = chain(routed, filterfalse(_is_link_local, recent))
+                found = chain(routed, filterfalse(is_link_local, recent))
                 unusable = self._virtual.union(_FAR_AWAY)
                 defaults = (hops[far][0] for far in _FAR_AWAY if hops[far][1] == link.index)
                 gateways = [address for address in defaults if address not in unusable]
@@ -200,7 +200,7 @@ class Transport:
         return tuple(
             (address, prefix)
             for address, prefix in self._table.present(name)
-            if not (address in self._virtual or _is_link_local(address))
+            if not (address in self._virtual or is_link_local(address))
         )
 
     def answers(self) -> Iterator[tuple[str, Address]]:
@@ -229,7 +229,3 @@ class Transport:
     def traffic(self) -> Iterator[tuple[str, bool, bool]]:
         """Yield the watched links, and whether packets have arrived and left since last time."""
         return ((name, *tap.read()) for name, tap in self._taps.items())
-
-
-def _is_link_local(address: Address) -> bool:
-    return len(address) == 16 and address.startswith(b"\xfe\x80")

@@ -58,6 +58,41 @@ def test_a_replayed_session_holds_no_backup_back_and_displaces_no_peer():
     assert restarted.watch.peers.by_node[1].session == 12
 
 
+def with_addresses(*addresses, interface="eth0"):
+    key = KEY._replace(interface=interface)
+    return replace(SPEC, key=key, addresses=tuple(map(parse_address, addresses)))
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "is_same"),
+    [
+        (["2001:db8::5"], ["2001:db8::4", "2001:db8::5"], True),
+        (["2001:db8::5", "fe80::1"], ["2001:db8::4", "2001:db8::5", "fe80::1"], True),
+        (["2001:db8::5"], ["2001:db8::5", "2001:db8::6"], True),
+        (["2001:db8::5"], ["2001:db8::6"], False),
+        (["2001:db8::5", "fe80::1"], ["2001:db8::6", "fe80::1"], False),
+    ],
+)
+def test_a_copy_counts_only_for_an_instance_that_shares_an_address(own, other, is_same):
+    first = Director(1, 11, [with_addresses(*own)])
+    second = Director(2, 21, [with_addresses(*other)])
+    exchange(first, second, 1.0)
+    assert bool(second.watch.rivals(KEY, 2.0)) is is_same
+    assert bool(second.receive(first.copy(2.0), 2.0)) is is_same
+
+
+@pytest.mark.parametrize("addresses", [["fe80::1"], ["2001:db8::5"], []])
+@pytest.mark.parametrize("instances_there", [1, 2])
+def test_heartbeats_say_nothing_of_instances_that_differ_only_in_their_link(
+    addresses, instances_there
+):
+    specs = [with_addresses(*addresses, interface=name) for name in ("eth0", "eth2")]
+    first, second = Director(1, 11, specs), Director(2, 21, specs[:instances_there])
+    exchange(first, second, 1.0)
+    sent = first.election.on_sent([(spec.key, 100, SOURCE) for spec in specs], 2.0)
+    assert second.receive(sent, 2.0) == second.watch.rivals(KEY, 2.0) == []
+
+
 def test_a_heartbeat_proves_nothing_on_another_link():
     first, second = Director(1, 11), Director(2, 21)
     exchange(first, second, 1.0)
