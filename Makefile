@@ -8,7 +8,7 @@ KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(n
 AS_ROOT := $(SUDO) env $(KEPT)
 COMMANDS := LVSKEEPER_COMMANDS=500 $(PYTHON) -m pytest -p no:cacheprovider tests/as_keepalived/test_scripts.py
 
-.PHONY: help demo test integration quick kernels lint bench bench-long boots schedules elections stories services twins commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-quick ready-test ready-integration ready-servers ready-package clean
+.PHONY: help demo test integration quick kernels lint bench bench-long boots schedules elections stories services twins timelines commands chaos soak fuzz lock package bundle package-test releases ready-build ready-demo ready-quick ready-test ready-integration ready-servers ready-package clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -55,6 +55,9 @@ services: ready-integration ## the checks of 500 random services, beside keepali
 
 twins: ready-integration ## 500 random VRRP files in keepalived and in lvskeeper (1 hour)
 	@$(AS_ROOT) LVSKEEPER_TWINS=500 $(PYTHON) -m pytest -p no:cacheprovider -s tests/twins/test_random_files.py
+
+timelines: ready-integration ## when the scripts of 100 random pairs run, in keepalived and in lvskeeper (10 minutes)
+	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m timelines 0 99
 
 commands: ready-integration ## 500 random commands of scripts in keepalived and in lvskeeper (3 minutes)
 	@$(AS_ROOT) $(COMMANDS) -m 'not ipvs'
