@@ -129,7 +129,8 @@ class TrackedScripts:
     def _arm(self, track: _Track) -> None:
         self._disarm(track)
         loop = asyncio.get_running_loop()
-        track.timer = loop.call_at(track.turn_by or track.machine.deadline(), self._wake, track)
+        due = track.turn_by or max(track.machine.deadline(), loop.time())
+        track.timer = loop.call_at(due, self._wake, track)
 
     @staticmethod
     def _disarm(track: _Track) -> None:

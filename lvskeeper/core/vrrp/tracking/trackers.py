@@ -19,6 +19,8 @@ STALL_DELAY: Final = 0.1
 """Seconds. If a timeout fires later than this, lvskeeper was blocked, and the script gets more
 time.
 """
+MAX_RUN_DELAY: Final = 0.25
+"""Seconds between a timeout and the time of the next run, within which that run is not skipped."""
 FLAP_DELAY: Final = 1.0
 """Seconds that a flapping link must stay up at first; the time doubles with each flap."""
 MAX_FLAP_DELAY: Final = 60.0
@@ -53,7 +55,7 @@ class ScriptAction(Enum):
 class ScriptTracker:
     """The status of a track script. The first result sets it; later, ``rise`` or ``fall`` apply."""
 
-    __slots__ = ("_due", "_end", "_granted", "_row", "_running", "_spec", "_status")
+    __slots__ = ("_due", "_end", "_granted", "_is_run_owed", "_row", "_running", "_spec", "_status")
 
     def __init__(self, spec: ScriptSpec, due: float, known: Status = UNKNOWN) -> None:
         """Create the tracker of *spec*; the first run starts at *due*.
@@ -68,6 +70,8 @@ class ScriptTracker:
         self._granted = False
         """Whether the running script got more time because lvskeeper was blocked."""
         self._running = False
+        self._is_run_owed = False
+        """Whether the next run begins as soon as the script has ended."""
         self._row = 0
         """Results in a row that contradict the present status."""
 
@@ -97,14 +101,29 @@ class ScriptTracker:
             else:
                 self._end = None
         if self._due <= now:
-            self._due = max(self._due + self._spec.interval, now)
-            if self._running:
+            # A run that was owed begins a new schedule, so that its timeout meets the next run too.
+            planned = now if self._due == -inf else self._due
+            self._due, self._is_run_owed = max(planned + self._spec.interval, now), False
+            if self._running and self._is_ending(now):
+                self._is_run_owed = True
+            elif self._running:
                 actions.append(ScriptAction.SKIP)
             else:
                 self._running, self._granted = True, False
                 self._end = (now + self._limit, ScriptAction.TERMINATE)
                 actions.append(ScriptAction.RUN)
         return actions
+
+    def _is_ending(self, now: float) -> bool:
+        """Return whether the running script is at its timeout, or has just had SIGTERM.
+
+        Without a `timeout`, that happens exactly when the next run is due, which must not be lost.
+        """
+        if self._end is None:
+            return False
+        at, action = self._end
+        timeout = at if action is ScriptAction.TERMINATE else at - KILL_DELAY
+        return abs(timeout - now) <= MAX_RUN_DELAY
 
     def _grant(self, now: float) -> None:
         """Extend the time of the running script once by the time that lvskeeper was blocked."""
@@ -127,6 +146,8 @@ class ScriptTracker:
         if self._end and self._end[1] is ScriptAction.TERMINATE:
             self._count(well=well)
         self._end = None
+        if self._is_run_owed:
+            self._due = -inf
 
     def _count(self, *, well: bool) -> None:
         if self._status.well is well:

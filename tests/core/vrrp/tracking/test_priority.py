@@ -233,6 +233,20 @@ def test_init_fail_needs_a_rise() -> None:
     assert outcomes(tracker, "++") == "du"
 
 
+@pytest.mark.parametrize(("timeout", "failed_at"), [(0, 10), (4, 20), (3, 19), (1, 9)])
+@pytest.mark.parametrize("late", [0.0, 0.02])
+def test_a_script_that_hangs_loses_no_run_by_the_time_that_it_takes_to_end(
+    timeout, failed_at, late
+):
+    tracker, now = ScriptTracker(ScriptSpec(2, timeout, fall=5), 0.0, HEALTHY), 0.0
+    while tracker.status == HEALTHY:
+        now = max(now, tracker.deadline()) + late
+        if ScriptAction.TERMINATE in tracker.on_timer(now):
+            now += late
+            tracker.on_exit(well=False)
+    assert now == pytest.approx(failed_at, abs=0.5)
+
+
 def test_a_script_over_its_time_fails_and_is_killed() -> None:
     tracker = ScriptTracker(ScriptSpec(interval=10, timeout=3), 100.0)
     assert tracker.status == UNKNOWN
