@@ -877,7 +877,10 @@ _SCRIPT: Final = (
         max_words=3,
         default="script_user",
     ),
-    define.bare("init_fail", "Treat it as failed until the first result."),
+    define.bare(
+        "init_fail",
+        "At the start, wait for `rise` successes instead of one; not under the name keepalived.",
+    ),
 )
 
 _PROCESS: Final = (

@@ -21,7 +21,8 @@ def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[router_specs
                 vrrp_script.timeout,
                 vrrp_script.rise,
                 vrrp_script.fall,
-                vrrp_script.init_fail,
+                # keepalived 2.2.7 reads the keyword, and then acts as without it.
+                vrrp_script.init_fail and defaults.rules is None,
             )
             secure = vrrp.globals.enable_script_security
             yield router_specs.TrackedScript(vrrp_script.name, command, spec, secure)

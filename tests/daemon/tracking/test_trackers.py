@@ -148,11 +148,11 @@ async def test_rise_and_fall_count_results_in_a_row(world: World, tmp_path: Path
     ]
 
 
-async def test_init_fail_is_failed_until_it_has_risen(world: World) -> None:
+async def test_init_fail_has_no_result_until_it_has_risen(world: World) -> None:
     await world.trackers.replace(
-        [sh("exit 0", ScriptSpec(interval=0.1, timeout=5, init_fail=True))], [], []
+        [sh("exit 0", ScriptSpec(interval=0.1, timeout=5, rise=2, init_fail=True))], [], []
     )
-    assert world.script() == FAILED
+    assert world.script().well is None
     await world.until(lambda: world.script() == HEALTHY)
     assert world.changes == [(TrackId(TrackKind.SCRIPT, "s"), HEALTHY)]
 

@@ -38,7 +38,7 @@ class ScriptSpec(Struct, frozen=True):
     rise: int = 1
     fall: int = 1
     init_fail: bool = False
-    """Count as failed, not as unknown, before the first result."""
+    """At the start, need *rise* successes instead of one."""
 
 
 @final
@@ -63,7 +63,7 @@ class ScriptTracker:
         *known* is the status that the script had before its settings changed.
         """
         self._spec = spec
-        self._status = FAILED if spec.init_fail and known == UNKNOWN else known
+        self._status = known
         self._due = due
         self._end: tuple[float, ScriptAction] | None = None
         """When the running script times out, and what to do then."""
@@ -155,7 +155,8 @@ class ScriptTracker:
             return
         self._row += 1
         needed = self._spec.rise if well else self._spec.fall
-        if self._status.well is None or self._row >= needed:
+        is_first = self._status.well is None and not (well and self._spec.init_fail)
+        if is_first or self._row >= needed:
             self._status = HEALTHY if well else FAILED
             self._row = 0
 

@@ -229,8 +229,11 @@ def test_rise_and_fall(rise: int, fall: int, results: str, reported: str) -> Non
 
 def test_init_fail_needs_a_rise() -> None:
     tracker = ScriptTracker(ScriptSpec(rise=2, init_fail=True), 0.0)
-    assert tracker.status == FAILED
-    assert outcomes(tracker, "++") == "du"
+    for expected in (UNKNOWN, HEALTHY):
+        tracker.on_timer(tracker.deadline())
+        tracker.on_exit(well=True)
+        assert tracker.status == expected
+    assert outcomes(ScriptTracker(ScriptSpec(rise=2, fall=3, init_fail=True), 0.0), "-++") == "ddu"
 
 
 @pytest.mark.parametrize(("timeout", "failed_at"), [(0, 10), (4, 20), (3, 19), (1, 9)])
