@@ -164,6 +164,36 @@ def test_a_stop_resigns_for_a_whole_group_although_one_member_gets_no_answer():
     assert play(setup, "deaf_back@a stop@a").outage < 1
 
 
+@pytest.mark.parametrize("watch", [False, True])
+@pytest.mark.parametrize("layout", ["one", "group"])
+@pytest.mark.parametrize("fast", ["", "fast_failover"])
+@pytest.mark.parametrize(
+    ("step", "script", "head_start"),
+    [
+        ("stop@a", "notify_stop", 0.61),
+        ("stop@a", "notify", 0.61),
+        ("stop@a", "notify_backup", 0),
+        ("handover@a", "notify_backup", 0.61),
+        ("handover@a", "notify", 0.61),
+        ("handover@a", "notify_master", 0),
+    ],
+)
+def test_a_script_of_the_old_master_gets_the_skew_time(
+    step, script, head_start, fast, layout, watch
+):
+    setup = Setup(weight="0", lines=f"{script} /bin/true\n{fast}", layout=layout, watch=watch)
+    outcome = play(setup, step)
+    first, second = outcome.site.machines
+    assert max(0, second.takeovers[-1] - first.left_at) == pytest.approx(head_start, abs=0.01)
+    assert (len(outcome.takeovers), outcome.site.holders) == (1, [second])
+    assert outcome.outage <= head_start + 0.1
+
+
+def test_a_handover_with_a_script_ends_soon_if_no_peer_takes_over():
+    outcome = play(Setup(lines="notify_backup /bin/true"), "power_off@b force@a")
+    assert (len(outcome.takeovers), outcome.outage <= 2) == (1, True)
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])

@@ -8,6 +8,7 @@ from zlib import crc32
 from msgspec import Struct, field
 
 from lvskeeper.core.vrrp.machine.timers import OWNER
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address, is_link_local
@@ -91,6 +92,11 @@ class InstanceSpec(Struct, frozen=True):
     announce: AnnounceSpec = field(default_factory=AnnounceSpec)
     tracks: tuple[Track, ...] = ()
     fast_failover: FastFailover | None = None
+    scripted: tuple[State, ...] = ()
+    """The states other than MASTER for which its unit runs a script or writes to a FIFO; INIT
+    stands for the stop. Such a script needs the time that keepalived leaves it before the next
+    ``notify_master``, so the faster ways to become master do not apply.
+    """
 
     @property
     def number(self) -> int:

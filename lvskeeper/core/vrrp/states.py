@@ -113,6 +113,7 @@ class Cause(Enum):
     FAULT = "fault"
     HEALED = "all faults healed"
     GROUP = "sync group"
+    HANDOVER = "handed over"
     STALLED = "our own process stood still for too long"
     RESUMED = "the machine was suspended"
 

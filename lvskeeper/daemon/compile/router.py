@@ -27,6 +27,7 @@ from lvskeeper.config.model.vrrp_resolve import (
 )
 from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.spec import AnnounceSpec, FastFailover, GroupSpec, InstanceSpec, Start
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.tracking.priority import (
     FILE_WEIGHT,
     Track,
@@ -114,7 +115,27 @@ def compile_router(
         needs_connections=serves and config.state_sync is not None,
         needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
-    return replace(spec, watch=compile_watch(cluster, node, spec))
+    instances = tuple(_with_scripted_states(spec))
+    return replace(spec, instances=instances, watch=compile_watch(cluster, node, spec))
+
+
+def _with_scripted_states(spec: router_specs.RouterSpec) -> Iterator[router_specs.InstanceConfig]:
+    """Yield the instances, each with the states for which its sync group or it has a script."""
+    own = {config.spec.key: config.notifies for config in spec.instances}
+    of_unit = {key: [notifies] for key, notifies in own.items()}
+    for group in spec.groups:
+        shared = [group.notifies, *(own[key] for key in group.spec.members)]
+        of_unit.update(dict.fromkeys(group.spec.members, shared))
+    for config in spec.instances:
+        found = of_unit[config.spec.key]
+        for_all = bool(spec.fifos) or any(notifies.any for notifies in found)
+        has_script = {
+            State.INIT: any(notifies.stop for notifies in found),
+            State.BACKUP: any(notifies.backup for notifies in found),
+            State.FAULT: any(notifies.fault for notifies in found),
+        }
+        states = tuple(state for state, has in has_script.items() if has or for_all)
+        yield replace(config, spec=replace(config.spec, scripted=states))
 
 
 def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:

@@ -123,6 +123,8 @@ class Daemon:
         self.machine.holds.difference_update(held.address for held in runtime.addresses)
 
     def on_state(self, runtime, change):
+        if change.old.value == "MASTER":
+            self.machine.left_at = self._loop.time()
         if change.new.value == "MASTER" and runtime.key == self.spec.instances[0].spec.key:
             self.machine.takeovers.append(self._loop.time())
 

@@ -209,7 +209,7 @@ def on_master_lost(state: InstanceState, event: ev.MasterLost, now: float) -> No
     if state.is_taking_over or is_alive or is_distrusted:
         return
     # After a stall, BFD may have missed packets like VRRP: the master gets time for one advert.
-    deadline = max(now, state.stalled_at + state.advert_interval) + state.resignation_skew
+    deadline = max(now, state.stalled_at + state.advert_interval) + state.fast_skew
     if deadline < state.deadline:
         state.deadline, state.cause = deadline, Cause.NO_BFD
         state.bfd_suspicion = suspicion.suspect(master, deadline, state.advert_interval)

@@ -12,7 +12,7 @@ from lvskeeper.core.vrrp.machine.fast_failover import BfdSuspicion
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, skew_time
 from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import InstanceSpec
-from lvskeeper.core.vrrp.states import IMPAIRMENTS, Cause, Fault, FaultKind, State
+from lvskeeper.core.vrrp.states import HANDOVER, IMPAIRMENTS, Cause, Fault, FaultKind, State
 from lvskeeper.core.vrrp.tracking.priority import PrioritySum, TrackingResult
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address
@@ -217,10 +217,21 @@ class InstanceState(Struct, eq=False):
         return skew_time(self.spec.version, self._priority_before_demotion, self.advert_interval)
 
     @property
-    def resignation_skew(self) -> float:
-        """The skew after the master left: a fraction of the BFD interval with fast fail-over."""
+    def fast_skew(self) -> float:
+        """The skew after BFD found the master dead: a fraction of the BFD interval."""
         fast = self.spec.fast_failover
         return skew_time(3, self._priority_before_demotion, fast.interval) if fast else self.skew
+
+    @property
+    def resignation_skew(self) -> float:
+        """The skew after the master resigned. With the same file, its scripts are running now."""
+        return self.skew if self.spec.scripted else self.fast_skew
+
+    @property
+    def leaves_before_successor(self) -> bool:
+        """Whether an operator's handover must begin with this master's `notify_backup`."""
+        is_ordered = HANDOVER in self.faults and self.standing and self.standing.own.leaving
+        return bool(is_ordered) and State.BACKUP in self.spec.scripted
 
     @property
     def master_down(self) -> float:

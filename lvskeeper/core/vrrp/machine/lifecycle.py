@@ -43,7 +43,9 @@ def _first_wait(state: InstanceState) -> float:
         return state.master_down
     if spec.owner:  # RFC: the owner of the addresses is master at once
         return 0.0
-    # keepalived: `state MASTER` waits for one advert only.
+    if State.BACKUP in spec.scripted:  # keepalived: `notify_backup` gets all that time
+        return state.master_down
+    # lvskeeper: with `state MASTER`, one advert shows whether there is a master already.
     return spec.interval + skew_time(spec.version, OWNER, spec.interval)
 
 

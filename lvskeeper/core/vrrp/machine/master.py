@@ -9,7 +9,7 @@ from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine import precedence
 from lvskeeper.core.vrrp.machine.contention import Claim
-from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL, InstanceState
+from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL, InstanceState, offer_time
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, master_down_time
 from lvskeeper.core.vrrp.states import HANDOVER, Cause, Occasion, State
 
@@ -142,6 +142,9 @@ def on_timer(state: InstanceState, _event: ev.TimerFired, now: float) -> None:
         state.enter(State.BACKUP, Cause.STALLED, now)
         state.deadline = now + state.master_down
         return
+    if state.leaves_before_successor:
+        _resign(state, Cause.HANDOVER, now)
+        return
     if state.impaired and now >= _next_offer(state):
         # lvskeeper: a healthy router with `nopreempt` takes over only after priority 0.
         _offer_role(state, now)
@@ -182,6 +185,15 @@ def _next_offer(state: InstanceState) -> float:
     return min(state.offer_ends + OFFER_INTERVAL, for_known_peer)
 
 
+def _resign(state: InstanceState, cause: Cause, now: float) -> None:
+    # lvskeeper: the script gets the successor's skew time as its head start, as at a stop. If no
+    # router has taken over by then, this one does so again.
+    wait = offer_time(state.spec.version, state.spec.interval) + state.skew
+    state.release_addresses(resign=True)
+    state.enter(State.BACKUP, cause, now)
+    state.deadline = now + wait
+
+
 def _offer_role(state: InstanceState, now: float) -> None:
     """Send priority 0, but keep the addresses."""
     state.effects.append(fx.SendAdvert(state.key, 0))
@@ -212,6 +224,9 @@ def _advertise(state: InstanceState, now: float) -> None:
 
 def on_stand_back(state: InstanceState, _event: ev.StandBack, now: float) -> None:
     """Become backup with the rest of the sync group."""
+    if state.leaves_before_successor:
+        _resign(state, Cause.GROUP, now)
+        return
     state.release_addresses(resign=False)
     state.enter(State.BACKUP, Cause.GROUP, now)
     state.deadline = now + state.master_down

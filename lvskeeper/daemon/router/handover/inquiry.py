@@ -10,6 +10,7 @@ from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_TIMEOUT
 from lvskeeper.core.election.peers import Doubt
 from lvskeeper.core.election.waits import LACKS
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
 from lvskeeper.daemon.ipc.channel import NeedReadiness, Readiness
@@ -73,7 +74,9 @@ class PeerQuestions(Component):
     @override
     async def before_planned_stop(self) -> None:
         """Let peers that are ready take the addresses before the stop removes them."""
-        if masters := [runtime.key for runtime in self._instances.masters()]:
+        # A script for the stop must begin before the peer's `notify_master`, as under keepalived.
+        specs = (runtime.config.spec for runtime in self._instances.masters())
+        if masters := [spec.key for spec in specs if State.INIT not in spec.scripted]:
             since = await self._query(masters, STOP_ANSWER_TIMEOUT)
             ready = self._election.successors(self._present(masters), since, self._loop.time())
             await self._driver.resign_early(filter(self._instances.is_master, ready))

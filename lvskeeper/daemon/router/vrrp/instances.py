@@ -59,6 +59,10 @@ class Instances:
         """Return the instances that use *socket*, by their VRIDs."""
         return self._by_socket.get(socket, {})
 
+    def unit(self, key: InstanceKey) -> tuple[Instance, ...]:
+        """Return the state machines that move together with *key*: its sync group, or itself."""
+        return self.core.unit(key)
+
     def tracks(self, key: InstanceKey) -> tuple[tuple[Track, Status], ...]:
         """Return what an instance and its sync group track, with the statuses."""
         return self.core.tracks(key)
