@@ -87,6 +87,8 @@ class InterfaceMonitor(Component):
         self._hold_timer: asyncio.TimerHandle | None = None
         self._loss_timer: asyncio.TimerHandle | None = None
         """Runs while an address that this machine has lost may still come back."""
+        self._warned: Final[set[InstanceKey]] = set()
+        """The masters that have sent priority 0 meanwhile."""
         self._has_missed_news = False
         """Whether notifications were lost or not handled; the next upkeep then reads everything
         again.
@@ -247,8 +249,10 @@ class InterfaceMonitor(Component):
                 if isinstance(item, AddressNews) and item.present.address in self._virtual:
                     device = self._links.name(item.present.index)
                     added[item.present.address, item.present.prefix, device] = item.port
+            if may_return := self._may_return(news):
+                self._warn_peers(now)
             self._repair()
-            if self._may_return(news):
+            if may_return:
                 if self._loss_timer is None:
                     self._loss_timer = self._loop.call_later(
                         ADDRESS_LOSS_DELAY, self._on_loss_timer
@@ -277,6 +281,20 @@ class InterfaceMonitor(Component):
             and item.present.address not in self._virtual
             for item in news
         )
+
+    def _warn_peers(self, now: float) -> None:
+        """Send priority 0 for masters that wait for a source address, and an advert when it is back.
+
+        `ifdown` takes the link down right after the addresses. A renewed lease is back within the
+        peers' skew time, except with `fast_failover`, where BFD notices `ifdown` anyway.
+        """
+        for runtime in [*self._instances.masters()]:
+            key, is_lost = runtime.key, self._source(runtime.config) == NO_ADDRESS
+            if is_lost and key not in self._warned and runtime.config.spec.fast_failover is None:
+                self._warned.add(key)
+                self._driver.warn_peers(key, may_fail=True)
+            elif not is_lost and key in self._warned:
+                self._survey_one(key, runtime, now)
 
     def _on_loss_timer(self) -> None:
         self._loss_timer = None
@@ -422,6 +440,9 @@ class InterfaceMonitor(Component):
             self._driver.event(key, ev.Healed(fault), now)
         if source != self._instances.machines[key].source:
             self._driver.event(key, ev.SourceChanged(source), now)
+        if key in self._warned:
+            self._warned.discard(key)
+            self._driver.warn_peers(key, may_fail=False)
 
     def _faults_of(self, config: InstanceConfig) -> set[Fault]:
         faults: set[Fault] = set()

@@ -73,7 +73,7 @@ class AdvertSender:
             runtime.on_sent(priority, now)
             return
         messages = runtime.encoder.messages(source, priority, time.time())
-        leaving = not self._instances.is_master(key)
+        leaving = not (priority and self._instances.is_master(key))
         failure, has_left = self._sockets.send(runtime, source, messages, leaving=leaving)
         outgoing.has_failed = failure is not None
         self._election.set_mute(key, is_mute=not has_left)

@@ -327,6 +327,14 @@ class VrrpDriver:
                 runtime.note_advert(advert, source, now)
                 self._apply(self._core.on_advert(key, advert, source, now), now)
 
+    def warn_peers(self, key: InstanceKey, *, may_fail: bool) -> None:
+        """Let the peers of the master *key* prepare to take over, or take that back.
+
+        It keeps its state. If it fails a moment later, its link may no longer carry a resignation.
+        """
+        if self._instances.is_master(key):
+            self._send(key, 0 if may_fail else self._core.instances[key].priority)
+
     def retry_sending(self) -> None:
         """End the impairment of instances that can send adverts again."""
         with self.turn() as now:
