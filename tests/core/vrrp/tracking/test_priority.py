@@ -229,8 +229,25 @@ def test_rise_and_fall(rise: int, fall: int, results: str, reported: str) -> Non
 
 def test_init_fail_needs_a_rise() -> None:
     tracker = ScriptTracker(ScriptSpec(rise=2, init_fail=True), 0.0)
-    assert tracker.status == FAILED
-    assert outcomes(tracker, "++") == "du"
+    for expected in (UNKNOWN, HEALTHY):
+        tracker.on_timer(tracker.deadline())
+        tracker.on_exit(well=True)
+        assert tracker.status == expected
+    assert outcomes(ScriptTracker(ScriptSpec(rise=2, fall=3, init_fail=True), 0.0), "-++") == "ddu"
+
+
+@pytest.mark.parametrize(("timeout", "failed_at"), [(0, 10), (4, 20), (3, 19), (1, 9)])
+@pytest.mark.parametrize("late", [0.0, 0.02])
+def test_a_script_that_hangs_loses_no_run_by_the_time_that_it_takes_to_end(
+    timeout, failed_at, late
+):
+    tracker, now = ScriptTracker(ScriptSpec(2, timeout, fall=5), 0.0, HEALTHY), 0.0
+    while tracker.status == HEALTHY:
+        now = max(now, tracker.deadline()) + late
+        if ScriptAction.TERMINATE in tracker.on_timer(now):
+            now += late
+            tracker.on_exit(well=False)
+    assert now == pytest.approx(failed_at, abs=0.5)
 
 
 def test_a_script_over_its_time_fails_and_is_killed() -> None:
