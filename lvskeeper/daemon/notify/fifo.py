@@ -2,9 +2,13 @@
 
 import asyncio
 import contextlib
+import errno
+import fcntl
 import os
 import select
 import stat
+import termios
+from collections import deque
 from collections.abc import Callable, Hashable
 from typing import Final, final
 
@@ -17,6 +21,8 @@ MAX_LATE: Final = 65_536
 """Lines that wait for room in a full pipe, one per subject: a site may lose ten thousand servers at
 the same time. One more drops the oldest."""
 MODE: Final = 0o600
+POLL_INTERVAL: Final = 0.02
+"""Seconds between two looks at a pipe whose reader is being replaced."""
 
 
 @final
@@ -36,6 +42,9 @@ class FifoWriter:
         self._on_problem = on_problem
         self._runner = runner
         self._late: dict[Hashable, bytes] = {}
+        self._held: deque[tuple[Hashable, bytes, bool]] = deque(maxlen=MAX_LATE)
+        self._holds = False
+        self._poll: asyncio.TimerHandle | None = None
         self._dropped = 0
         self._full = False
         self._loop = asyncio.get_running_loop()
@@ -84,8 +93,25 @@ class FifoWriter:
             change.cancel()
         return None if result.code == 0 else result.error or result.output
 
-    async def owned(self) -> None:
-        """Wait, with a time limit, for the chown; until then a reader cannot open the pipe."""
+    def hold(self) -> None:
+        """Keep new lines for the next reader, until :meth:`prepare_reader`.
+
+        A lock on the pipe makes the other role do the same. It ends with this process.
+        """
+        self._holds = True
+        with contextlib.suppress(OSError):
+            os.lockf(self._fd, os.F_TLOCK, 0)
+
+    def has_unread(self) -> bool:
+        """Return whether the open pipe has bytes that no reader has taken."""
+        return self._fd >= 0 and any(fcntl.ioctl(self._fd, termios.FIONREAD, bytes(4)))
+
+    async def prepare_reader(self) -> None:
+        """End :meth:`hold`, and wait for the chown, before which a reader cannot open the pipe."""
+        if self._holds:
+            self._holds = False
+            os.lockf(self._fd, os.F_ULOCK, 0)
+            self._write_held()
         if self._owning is not None:
             await asyncio.wait({self._owning}, timeout=REPORT_DELAY)
 
@@ -94,6 +120,27 @@ class FifoWriter:
 
         A *passing* line reports no state, so it is never written later.
         """
+        self._held.append((subject, line, passing))
+        self._write_held()
+
+    def _write_held(self, *, at_once: bool = False) -> None:
+        if self._poll is not None:
+            self._poll.cancel()
+        if not at_once and self._is_held():
+            self._poll = self._loop.call_later(POLL_INTERVAL, self._write_held)
+            return
+        while self._held:
+            subject, line, passing = self._held.popleft()
+            self._write(subject, line, passing=passing)
+
+    def _is_held(self) -> bool:
+        try:
+            os.lockf(self._fd, os.F_TEST, 0)
+        except OSError as error:
+            return error.errno in {errno.EACCES, errno.EAGAIN}
+        return self._holds
+
+    def _write(self, subject: Hashable, line: bytes, *, passing: bool) -> None:
         if not self._full:
             if self._try(line):
                 return
@@ -118,6 +165,8 @@ class FifoWriter:
 
     def close(self) -> None:
         """Close the pipe, so that a reader reaches its end; remove it if lvskeeper made it."""
+        self._holds = False
+        self._write_held(at_once=True)
         if self._owning is not None:
             self._owning.cancel()
         if self._full:
@@ -126,6 +175,7 @@ class FifoWriter:
             with contextlib.suppress(OSError):
                 remove(self.path)
         os.close(self._fd)
+        self._fd = -1
 
     def _on_room(self) -> None:
         while self._late:

@@ -3,11 +3,12 @@
 import asyncio
 import contextlib
 import signal
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.daemon.notify.fifo import POLL_INTERVAL, FifoWriter
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptResult, ScriptRunner
@@ -20,6 +21,8 @@ BACKOFF_RESET_DELAY: Final = 60.0
 """Seconds. A reader that ran for longer restarts after the shortest pause."""
 EXIT_TIMEOUT: Final = 0.5
 """Seconds that a reader gets to exit by itself at the end of its pipe."""
+DRAIN_TIMEOUT: Final = 5.0
+"""Seconds that a reader gets at a restart to take the lines in its pipe; the next gets the rest."""
 
 
 @final
@@ -32,22 +35,21 @@ class FifoReader:
     def __init__(
         self,
         script: Script,
-        path: str,
+        writer: FifoWriter,
         on_problem: Callable[[str], None],
         runner: ScriptRunner,
         *,
         secure: bool,
         pause: float = FIRST_RESTART_DELAY,
-        owned: Callable[[], Awaitable[None]],
         after: "FifoReader | None" = None,
     ) -> None:
-        """Start *script* with *path* as its last argument.
+        """Start *script* with the path of *writer* as its last argument.
 
-        First wait until the previous reader *after* has ended, and until *owned* returns, which
-        means that the pipe has its configured owner.
+        First wait until the previous reader *after* has ended, and the pipe has its owner.
         """
         self.script: Final = script
-        self._path = path
+        self._writer = writer
+        self._path = writer.path
         self._on_problem = on_problem
         self._runner = runner
         self.secure: Final = secure
@@ -56,19 +58,29 @@ class FifoReader:
         self._stop = asyncio.Event()
         """Set some time after *ending*: the reader now gets a signal."""
         self._retry = asyncio.Event()
-        self._task = asyncio.get_running_loop().create_task(self._run(after, owned))
+        self._task = asyncio.get_running_loop().create_task(self._run(after))
 
     @property
     def gone(self) -> bool:
         """Whether it has ended for good."""
         return self._task.done()
 
-    def end(self) -> None:
-        """Let it read to the end of its pipe, then terminate it."""
+    def end(self, *, drain: bool = False) -> None:
+        """Let it read to the end of its pipe, then terminate it.
+
+        With *drain*, its time for that begins when the pipe is empty.
+        """
         if not self._ending.is_set():
             self._ending.set()
             self._retry.set()
-            asyncio.get_running_loop().call_later(EXIT_TIMEOUT, self._stop.set)
+            self._stop_when_drained(asyncio.get_running_loop().time() + DRAIN_TIMEOUT * drain)
+
+    def _stop_when_drained(self, deadline: float) -> None:
+        loop = asyncio.get_running_loop()
+        if loop.time() < deadline and not self.gone and self._writer.has_unread():
+            loop.call_later(POLL_INTERVAL, self._stop_when_drained, deadline)
+        else:
+            loop.call_later(EXIT_TIMEOUT, self._stop.set)
 
     def retry(self) -> None:
         """Start it now if it waits for its next start."""
@@ -78,10 +90,10 @@ class FifoReader:
         """Wait until it has ended: a few seconds at most after :meth:`end`."""
         await asyncio.wait({self._task})
 
-    async def _run(self, after: "FifoReader | None", owned: Callable[[], Awaitable[None]]) -> None:
+    async def _run(self, after: "FifoReader | None") -> None:
         if after is not None:
             await after.ended()
-        await owned()
+        await self._writer.prepare_reader()
         script = replace(self.script, argv=(*self.script.argv, self._path))
         while not self._ending.is_set():
             self._retry.clear()

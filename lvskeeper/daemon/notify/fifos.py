@@ -100,24 +100,29 @@ class Fifos:
         self._put_reader(pipe)
 
     def _put_reader(self, pipe: _Pipe) -> None:
-        """Start the configured reader of *pipe* after the old one has ended, if it has changed."""
+        """Start the configured reader of *pipe* after the old one has ended, if it has changed.
+
+        keepalived restarts an unchanged reader too, and readers rely on that to load new settings.
+        """
         old, script = pipe.reader, pipe.spec.reader
         if old is not None:
-            if old.script == script and old.secure == self._secure:
+            restarts = script is not None and script.rules is not None
+            if restarts:
+                pipe.writer.hold()
+            elif old.script == script and old.secure == self._secure:
                 old.retry()
                 return
-            self._end(old)
+            self._end(old, drain=restarts)
         pipe.reader = None
         if script is not None:
             pipe.reader = FifoReader(
                 script,
-                pipe.spec.path,
+                pipe.writer,
                 self._on_problem,
                 self._runner,
                 secure=self._secure,
                 pause=self._reader_pause,
                 after=old,
-                owned=pipe.writer.owned,
             )
 
     def _leave(self, pipe: _Pipe) -> None:
@@ -126,7 +131,7 @@ class Fifos:
         if pipe.reader is not None:
             self._end(pipe.reader)
 
-    def _end(self, reader: FifoReader) -> None:
-        reader.end()
+    def _end(self, reader: FifoReader, *, drain: bool = False) -> None:
+        reader.end(drain=drain)
         self._ending = [item for item in self._ending if not item.gone]
         self._ending.append(reader)

@@ -5,6 +5,7 @@ import signal
 import stat
 import sys
 import time
+from asyncio.subprocess import PIPE
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 
@@ -26,6 +27,7 @@ from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, Notifies, RouterSpec
+from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.notify import NotifyProblem
 
@@ -599,6 +601,86 @@ async def test_a_reader_gets_the_path_and_the_lines_and_ends_after_the_last(
     assert not alive(pid)
     assert not there(pipe)
     assert bench.problems == []
+
+
+SLOW_READER = 'echo $$ >> {0}/pids; while read -r line; do sleep 0.1; echo "$$ $line" >> {0}/heard; done <"$1"'
+
+
+def restarted(pipe: Path, text: str) -> RouterSpec:
+    script = Script(reader(pipe.parent, text).argv, rules=KeepalivedRules())
+    return fifos(Fifo(str(pipe), reader=script))
+
+
+@pytest.mark.steady_clock(off=True)
+@pytest.mark.parametrize("reloads", [1, 3])
+async def test_as_keepalived_a_reload_restarts_the_reader_between_two_lines(
+    bench: Bench, pipe: Path, tmp_path: Path, reloads: int
+) -> None:
+    spec = restarted(pipe, SLOW_READER)
+    bench.notifier.configure(spec)
+    await until(lambda: pids(tmp_path))
+    for number in range(12):
+        if number == 9:
+            for _ in range(reloads):
+                bench.notifier.configure(spec)
+        bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, number, Notifies())
+    await until(lambda: len(received(tmp_path)) == 12)
+    old, new = pids(tmp_path)
+    assert received(tmp_path) == [
+        f'{old if number < 9 else new} INSTANCE "VI_1" MASTER {number}' for number in range(12)
+    ]
+    assert not alive(old)
+    assert bench.problems == []
+
+
+OTHER_ROLE = """
+import asyncio, sys
+from lvskeeper.daemon.notify.fifos import Fifos
+from lvskeeper.daemon.scripts.runner import ScriptRunner
+from lvskeeper.daemon.specs.common import Fifo
+
+async def main():
+    pipes = Fifos(print, ScriptRunner())
+    pipes.replace([Fifo(sys.argv[1])], secure=False)
+    print("open", flush=True)
+    while line := await asyncio.to_thread(sys.stdin.buffer.readline):
+        pipes.write("", line)
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.steady_clock(off=True)
+async def test_the_other_role_keeps_its_lines_for_the_restarted_reader(
+    bench: Bench, pipe: Path, tmp_path: Path
+) -> None:
+    spec = restarted(pipe, SLOW_READER)
+    bench.notifier.configure(spec)
+    await until(lambda: pids(tmp_path))
+    other = await asyncio.create_subprocess_exec(
+        sys.executable, "-c", OTHER_ROLE, pipe, stdin=PIPE, stdout=PIPE
+    )
+    assert await other.stdout.readline() == b"open\n"
+    bench.notifier.configure(spec)
+    other.stdin.write(b"after the reload\n")
+    await until(lambda: received(tmp_path))
+    other.stdin.close()
+    await other.wait()
+    assert received(tmp_path) == [f"{pids(tmp_path)[1]} after the reload"]
+
+
+@pytest.mark.steady_clock(off=True)
+async def test_a_stop_during_a_restart_gives_the_lines_to_the_old_reader(
+    bench: Bench, pipe: Path, tmp_path: Path
+) -> None:
+    spec = restarted(pipe, READER)
+    bench.notifier.configure(spec)
+    bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, Notifies())
+    await until(lambda: received(tmp_path))
+    bench.notifier.configure(spec)
+    bench.notifier.stopped("INSTANCE", "VI_1", 100, Notifies())
+    await bench.notifier.close(5)
+    assert received(tmp_path)[1:] == ['INSTANCE "VI_1" STOP 100']
 
 
 async def test_a_reader_that_dies_is_started_again_and_misses_nothing(
