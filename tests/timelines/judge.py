@@ -57,7 +57,7 @@ class Verdict:
 
     def compare(self, number: int, reference: Timeline, own: Timeline) -> Comparison:
         step, events = self.story.steps[number], (reference.steps[number], own.steps[number])
-        found = differences(*events, phase=step.phase, reload=step.action == "reload")
+        found = differences(*events, step.phase)
         limits = {one: limit_of(self.story, step, events[1], one) for one in found}
         unexplained = [one for one, limit in limits.items() if not limit]
         return Comparison(*events, unexplained, set(limits.values()) - {None})

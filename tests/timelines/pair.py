@@ -1,5 +1,7 @@
 """Two machines that run one program. They play a story and record its timeline."""
 
+import contextlib
+import os
 import re
 import signal
 import subprocess
@@ -16,12 +18,13 @@ from timelines.timeline import CHECK, SIGNAL, Event, Timeline
 
 QUIET_SECONDS: Final = 1.0
 """A step ends this long after its timers and after its last event."""
-POLL_INTERVAL: Final = 0.1
+POLL_INTERVAL: Final = 0.05
 SCRIPTS: Final = {
     "notify": 'record "${*:2}"; sleep "$1"; record end',
-    # keepalived sends SIGTERM right after its last lines, so a reader would get them by chance
-    "reader": 'trap "" TERM; record "reader starts"\n'
-    'while read -r line; do record "fifo $line"; done <"$1"',
+    # keepalived sends SIGTERM right after its last lines, so the reader first empties the FIFO.
+    # Only in POSIX mode does the signal interrupt `read`.
+    "reader": 'set -o posix; trap ending=1 TERM; record "reader starts"; exec <"$1"\n'
+    'while { [ -z "$ending" ] || read -t 0; } && read -r line; do record "fifo $line"; done',
     "check": 'read -r seconds status outcome </run/outcome; record "check $outcome"\n'
     '[ "$seconds" = 0 ] || sleep "$seconds"; exit "$status"',
 }
@@ -54,6 +57,15 @@ class Machine:
         (self.folder / "new").write_text(text)
         (self.folder / "new").replace(self.folder / name)
 
+    def kill_processes(self) -> bool:
+        """Kill what runs on this machine; return whether nothing was left."""
+        command = ["ip", "netns", "pids", self.namespace.name]
+        pids = subprocess.run(command, capture_output=True, check=False).stdout.split()
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+        return not pids
+
     def start(self, program: str) -> None:
         with self.log.open("a") as log:
             words = ("-m", "timelines.daemon", program, str(self.folder))
@@ -80,6 +92,9 @@ class Pair:
             self.wait(lambda run=machine.namespace.run, show=show: "state UP" in run(show).stdout)
 
     def close(self) -> None:
+        # A process that forks while it is killed leaves a child, which could still write files
+        for machine in self.machines.values():
+            wait_until(machine.kill_processes)
         netns.delete(machine.namespace.name for machine in self.machines.values())
         for machine in self.machines.values():
             machine.namespace.reap()
@@ -130,13 +145,15 @@ class Pair:
         if step.action in {"start", "check"}:
             self.wait(first_check, f"no check after the {step}")
             return first_check()
-        sent = Event(time.time(), step.machine, SIGNAL)
         if step.action == "reload":
             machine.daemon.send_signal(signal.SIGHUP)
             self.wait(lambda: has_logged(RELOADED), f"no end of the {step}")
-        else:
-            machine.daemon.terminate()
-            self.wait(lambda: machine.daemon.poll() is not None, f"no end of the {step}")
+            # Python needs longer to read the file, so the time counts from the first sign of it
+            signs = [event.time for event in self.events(began) if not event.is_check]
+            return [Event(min([*signs, time.time()]) - 1e-6, step.machine, SIGNAL)]
+        sent = Event(time.time(), step.machine, SIGNAL)
+        machine.daemon.terminate()
+        self.wait(lambda: machine.daemon.poll() is not None, f"no end of the {step}")
         return [sent]
 
     def play_step(self, step: Step) -> tuple[float, list[Event]]:

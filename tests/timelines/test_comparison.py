@@ -79,12 +79,6 @@ def test_the_phase_of_the_adverts_excuses_only_a_wait_for_adverts():
     assert found(reference, {check: 0, backup: 3.0, MASTER: 3.1}, phase=1.0) != []
 
 
-def test_only_the_first_reaction_to_a_reload_gets_more_time():
-    assert found(STOPPING, {SIGNAL: 0, STOP: 1.01, MASTER: 1.75}, reload=True) == []
-    assert found(STOPPING, {SIGNAL: 0, STOP: 0.01, MASTER: 1.75}, reload=True) != []
-    assert found(STOPPING, {SIGNAL: 0, STOP: 3.01, MASTER: 3.75}, reload=True) != []
-
-
 def verdict_of(*plays, reference=STOPPING):
     """Return the verdict on a story of one step, in which lvskeeper has these *plays*."""
     story, left = make_story(0), iter(plays)

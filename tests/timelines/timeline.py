@@ -10,8 +10,6 @@ EARLY_TOLERANCE: Final = 0.2
 """Seconds by which a head start may be shorter. Events that are closer have no fixed order."""
 LATE_TOLERANCE: Final = 0.5
 """Seconds by which an event may come later, counted from the first event of its step."""
-RELOAD_TOLERANCE: Final = 1.5
-"""Further seconds after SIGHUP, in which Python reads the file."""
 SIGNAL: Final = "signal"
 CHECK: Final = "check"
 MISSING, EXTRA, KILLED, ORDER, EARLY, LATE = "missing", "extra", "killed", "order", "early", "late"
@@ -96,9 +94,7 @@ def _numbered(events: list[Event]) -> dict[tuple, Event]:
     return numbered
 
 
-def differences(
-    reference: list[Event], own: list[Event], *, phase: float = 0.0, reload: bool = False
-) -> Iterator[Difference]:
+def differences(reference: list[Event], own: list[Event], phase=0.0) -> Iterator[Difference]:
     """Yield how the events of a step in lvskeeper (*own*) differ from keepalived's.
 
     With a *phase*, a wait for adverts began up to so many seconds before the step.
@@ -111,10 +107,7 @@ def differences(
         if model.end is not None and event.end is None:
             yield Difference(KILLED, event)
     yield from _head_starts([pair for pair in pairs if pair[0].text != SIGNAL], phase)
-    if reload and len(pairs) > 1:
-        yield from _reactions(pairs, phase, LATE_TOLERANCE + RELOAD_TOLERANCE)
-        pairs = pairs[1:]
-    yield from _reactions(pairs, phase, LATE_TOLERANCE)
+    yield from _reactions(pairs, phase)
 
 
 def _slack(gap: float, phase: float) -> float:
@@ -138,13 +131,11 @@ def _have_fixed_order(first: Event, second: Event) -> bool:
     return are_lines and (first.machine, first.subject) == (second.machine, second.subject)
 
 
-def _reactions(
-    pairs: list[tuple[Event, Event]], phase: float, tolerance: float
-) -> Iterator[Difference]:
+def _reactions(pairs: list[tuple[Event, Event]], phase: float) -> Iterator[Difference]:
     for model, event in pairs[1:]:
         first, before = pairs[0]
         gap = model.time - first.time
-        excess = event.time - before.time - gap - tolerance - _slack(gap, phase)
+        excess = event.time - before.time - gap - LATE_TOLERANCE - _slack(gap, phase)
         if excess > 0:
             yield Difference(LATE, event, before, gap, excess)
 
