@@ -32,8 +32,10 @@ MAX_OUTPUT: Final = 4096
 READ_SIZE: Final = 65536
 PIPE_READS: Final = 16
 """Reads after a script's end: enough for the largest pipe of an unprivileged process."""
-READ_DELAY: Final = 0.02
-"""Seconds without reading after a full buffer, so that a script's output cannot block the loop."""
+MAX_READS: Final = 64
+"""Reads between two pauses. Each turn of the loop has one, so other scripts get theirs too."""
+READ_DELAY: Final = 0.01
+"""Seconds of such a pause, so that endless output cannot take a whole processor."""
 KILL_DELAY: Final = 2.0
 """Seconds between SIGTERM and SIGKILL, as in keepalived."""
 STALL_DELAY: Final = 0.1
@@ -323,6 +325,11 @@ class Output:
     def __init__(self) -> None:
         read_end, self.write_end = os.pipe2(os.O_CLOEXEC)
         self._read_end: Final = _lift(read_end)
+        # Opening /dev/stderr checks this mode, also after a script has changed its user. Only
+        # processes that may trace a holder of the pipe have a path to it.
+        with contextlib.suppress(OSError):
+            os.fchmod(self.write_end, 0o666)
+        self._reads = 0
         self._has_writers = False
         os.set_blocking(self._read_end, False)
         self._tail = bytearray()
@@ -376,9 +383,10 @@ class Output:
 
     def _on_readable(self) -> None:
         size = self._read()
-        if size in {0, READ_SIZE}:
+        self._reads = (self._reads + 1) % MAX_READS
+        if not size or not self._reads:
             self._loop.remove_reader(self._read_end)
-        if size == READ_SIZE:
+        if size and not self._reads:
             self._pause = self._loop.call_later(READ_DELAY, self._resume)
 
     def _read(self) -> int:
@@ -387,7 +395,7 @@ class Output:
         except BlockingIOError:
             return 0
         self._has_writers = bool(data)
-        self._tail += data
+        self._tail += data[-MAX_OUTPUT:]
         del self._tail[:-MAX_OUTPUT]
         return len(data)
 

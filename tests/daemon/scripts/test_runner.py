@@ -16,7 +16,7 @@ import pytest_asyncio
 from support.daemon.own_user import NOBODY, as_nobody
 from support.harness.process_state import alive
 from support.paths import ROOT
-from support.waiting import until
+from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.scripts import host_client
 from lvskeeper.daemon.scripts.host import RunOptions
@@ -52,6 +52,24 @@ async def test_a_program_that_fails_hangs_or_is_not_there(runner: ScriptRunner) 
         await runner.run_program(["/bin/sleep", "60"], b"", 0.1)
     with pytest.raises(OperatorError, match="cannot run /no/where: no such file or directory"):
         await runner.run_program(["/no/where"], b"", 30)
+
+
+@pytest.mark.root
+async def test_a_script_of_another_user_can_open_its_output(runner: ScriptRunner) -> None:
+    script = sh("set -e; cat /dev/stdin; echo out >/dev/stdout; echo error >/dev/stderr")
+    result = await runner.run(Script(script.argv, "nobody"), None, text="in ")
+    assert (result.code, result.output) == (0, "in out\nerror")
+
+
+@pytest.mark.steady_clock(off=True)
+async def test_much_output_is_read_beside_endless_output(runner: ScriptRunner) -> None:
+    stop = asyncio.Event()
+    endless = asyncio.create_task(runner.run(sh("yes"), None, stop=stop))
+    # A read of 64 KiB after each pause would need longer than the limit.
+    result = await runner.run(sh("head -c 500M /dev/zero; echo end"), LIMIT)
+    stop.set()
+    await endless
+    assert (result.code, result.output[-3:]) == (0, "end")
 
 
 async def test_the_host_does_not_load_what_only_tls_needs(runner: ScriptRunner) -> None:
