@@ -5,6 +5,7 @@ user or a file.
 """
 
 import asyncio
+import contextlib
 import signal
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, assert_never, final
@@ -75,7 +76,8 @@ class ScriptRunner:
 
     def __init__(self, *, kill_delay: float = KILL_DELAY) -> None:
         """*kill_delay* is the time from SIGTERM to SIGKILL, in seconds."""
-        self._host: Final = ScriptHostClient()
+        self._was_ready: Final = asyncio.Event()
+        self._host: Final = ScriptHostClient(self._was_ready.set)
         self._kill_delay: Final = kill_delay
         self._closed = False
 
@@ -87,6 +89,12 @@ class ScriptRunner:
     def prepare(self) -> None:
         """Start the host now, so that the first script need not wait for it."""
         self._host.start()
+
+    async def wait_for_host(self, limit: float) -> None:
+        """Start the host, and wait up to *limit* seconds until it is ready for the first time."""
+        self._host.start()
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(self._was_ready.wait(), limit)
 
     async def run(
         self,

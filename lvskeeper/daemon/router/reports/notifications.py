@@ -17,6 +17,15 @@ from lvskeeper.typing_compat import override
 
 SCRIPT_TIMEOUT: Final = 2.0
 """Seconds that notify scripts get to finish at a stop."""
+HOST_TIMEOUT: Final = 3.0
+"""Seconds that the start waits for the script host. It needs about 0.1 s, and more at a boot."""
+
+
+def _runs_scripts(spec: RouterSpec) -> bool:
+    notifies = [config.notifies for config in spec.instances]
+    notifies += [group.notifies for group in spec.groups]
+    has_script = any(unit.master or unit.backup or unit.fault or unit.any for unit in notifies)
+    return has_script or any(fifo.reader for fifo in spec.fifos)
 
 
 @final
@@ -26,9 +35,16 @@ class Notifications(Component):
     def __init__(self, shared: Shared) -> None:
         super().__init__(shared)
         self._notifier: Final = VrrpNotifier(shared.emit, shared.send, shared.scripts)
+        self._scripts: Final = shared.scripts
         self._is_stopping = False
         self._delayed: Final[dict[InstanceKey | str, TimerHandle]] = {}
         """The notifications of BACKUP that wait, by instance or by the name of a sync group."""
+
+    @override
+    async def prepare(self, spec: RouterSpec) -> None:
+        # A script that waits for the host would lose its head start over the next transition.
+        if not self._instances.runtimes and _runs_scripts(spec):
+            await self._scripts.wait_for_host(HOST_TIMEOUT)
 
     @override
     def before_instances(self, spec: RouterSpec) -> None:
