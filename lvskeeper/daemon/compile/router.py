@@ -115,12 +115,15 @@ def compile_router(
         needs_connections=serves and config.state_sync is not None,
         needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
-    instances = tuple(_with_scripted_states(spec))
+    instances = tuple(_with_scripted_states(spec, vrrp))
     return replace(spec, instances=instances, watch=compile_watch(cluster, node, spec))
 
 
-def _with_scripted_states(spec: router_specs.RouterSpec) -> Iterator[router_specs.InstanceConfig]:
+def _with_scripted_states(
+    spec: router_specs.RouterSpec, vrrp: VrrpConfig
+) -> Iterator[router_specs.InstanceConfig]:
     """Yield the instances, each with the states for which its sync group or it has a script."""
+    backups = {instance.name for instance in vrrp.instances if instance.state == "BACKUP"}
     own = {config.spec.key: config.notifies for config in spec.instances}
     of_unit = {key: [notifies] for key, notifies in own.items()}
     for group in spec.groups:
@@ -135,7 +138,10 @@ def _with_scripted_states(spec: router_specs.RouterSpec) -> Iterator[router_spec
             State.FAULT: any(notifies.fault for notifies in found),
         }
         states = tuple(state for state, has in has_script.items() if has or for_all)
-        yield replace(config, spec=replace(config.spec, scripted=states))
+        # keepalived follows `state BACKUP` also for priority 255, and runs its scripts.
+        waits = config.spec.name in backups and State.BACKUP in states
+        start = Start.BACKUP if waits else config.spec.start
+        yield replace(config, spec=replace(config.spec, scripted=states, start=start))
 
 
 def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:

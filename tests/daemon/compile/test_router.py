@@ -732,3 +732,15 @@ def test_adverts_use_the_vrf_only_without_an_interface(more: str, device: str) -
     ).instances
     assert one.spec.key.interface == device
     assert one.addresses[0].device == "eth1"
+
+
+@pytest.mark.parametrize(
+    ("lines", "start"),
+    [
+        ("state BACKUP\nnotify_backup /bin/true", Start.BACKUP),
+        ("state BACKUP\nnotify_master /bin/true", Start.MASTER),
+        ("notify_backup /bin/true", Start.MASTER),
+    ],
+)
+def test_an_owner_starts_as_backup_only_for_its_scripts(lines: str, start: Start) -> None:
+    assert instance(f"priority 255\n{lines}").spec.start is start

@@ -143,7 +143,9 @@ def _apply_faults(state: InstanceState, before: _Before, now: float) -> None:
         state.enter(State.FAULT, Cause.FAULT, now)
     elif not faults and state.current is State.FAULT and not state.tracking.pending:
         state.enter(State.BACKUP, Cause.HEALED, now)
-        is_master_at_once = state.spec.owner and not state.impaired  # as at the start
+        # lvskeeper: the owner returns at once. keepalived waits, and `notify_backup` needs that.
+        is_scripted = State.BACKUP in state.spec.scripted
+        is_master_at_once = state.spec.owner and not state.impaired and not is_scripted
         state.deadline = now if is_master_at_once else now + state.master_down
 
 

@@ -309,6 +309,13 @@ def test_an_owner_that_heals_is_master_without_delay() -> None:
     assert vi.deadline() == 101.0
 
 
+def test_an_owner_that_heals_leaves_its_notify_backup_the_master_down_time() -> None:
+    vi = backup(spec(priority=255, start=Start.MASTER, scripted=(B,)))
+    vi.on(ev.Faulted(DOWN), 100.0)
+    vi.on(ev.Healed(DOWN), 101.0)
+    assert vi.deadline() == pytest.approx(104.0, abs=0.01)
+
+
 def test_a_stopped_instance_starts_again() -> None:
     vi = master(spec())
     vi.on(ev.Stopped(), 200.0)
