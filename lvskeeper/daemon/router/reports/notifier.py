@@ -181,7 +181,10 @@ class VrrpNotifier:
         word, script = DELETED, notifies.deleted
         if script is None:
             word, script = State.FAULT.value, notifies.fault
-        self._notify(kind, name, word, priority, script=script, notifies=notifies, cause=cause)
+            if kind == "INSTANCE" and script is not None and script.rules is not None:
+                script = None  # keepalived 2.2.7 runs only `notify`
+        if kind == "GROUP" or self._last.get(name, ("",))[0] != word:
+            self._notify(kind, name, word, priority, script=script, notifies=notifies, cause=cause)
         if kind == "INSTANCE":
             self._last.pop(name, None)
 

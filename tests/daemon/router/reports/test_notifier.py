@@ -205,6 +205,20 @@ async def test_what_a_reload_removes_is_deleted_or_in_fault(bench: Bench) -> Non
     }
 
 
+async def test_under_keepalived_s_name_a_removal_runs_no_notify_fault(bench: Bench) -> None:
+    fault = Script(("/bin/echo", "fault"), rules=KeepalivedRules())
+    bench.notifier.deleted("INSTANCE", "VI_1", 100, Notifies(fault=fault, any=ALL.any))
+    assert [outcome.output for outcome in await bench.ran(1)] == ["any INSTANCE VI_1 FAULT 100"]
+
+
+async def test_a_removal_does_not_repeat_a_fault(bench: Bench) -> None:
+    notifies = Notifies(fault=sh("echo fault"), master=sh("echo master"))
+    bench.notifier.entered("INSTANCE", "VI_1", State.FAULT, 100, notifies)
+    bench.notifier.deleted("INSTANCE", "VI_1", 100, notifies)
+    bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, notifies)
+    assert [outcome.output for outcome in await bench.ran(2)] == ["fault", "master"]
+
+
 async def test_facts_are_in_the_environment(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in [name for name in os.environ if "LVSKEEPER" in f"{name}={os.environ[name]}"]:
         monkeypatch.delenv(name)  # scripts inherit the settings of the test run
