@@ -344,12 +344,6 @@ _GLOBAL: Final = (
         "set the sysctl net.ipv4.igmp_link_local_mcast_reports to 0 instead",
     ),
     *_FIREWALL,
-    noted(
-        define.bare(
-            "fifo_write_vrrp_states_on_reload", "Write all states to pipes after a reload."
-        ),
-        "a reload does not change states; later readers can use the control socket",
-    ),
     *_SNMP,
     *(
         noted(keyword, _NO_DBUS)

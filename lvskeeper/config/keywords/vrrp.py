@@ -396,6 +396,11 @@ _GLOBAL_NOTIFY: Final = (
     define.flag(
         "vrrp_notify_priority_changes", "Also write changes of the effective priority to the pipes."
     ),
+    define.bare(
+        "fifo_write_vrrp_states_on_reload",
+        "After a reload, write the states of sync groups, and of instances that are not master, "
+        "to the pipes.",
+    ),
     _entries(
         "notification_email",
         "Recipients of mail alerts; `ADDRESS` or `NAME <ADDRESS>` per line.",

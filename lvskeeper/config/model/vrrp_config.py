@@ -95,6 +95,7 @@ class VrrpGlobals(Model, frozen=True):
     lvs_notify_fifo_script: Command | None = None
     rs_init_notifies: bool = False
     vrrp_notify_priority_changes: bool = False
+    fifo_write_vrrp_states_on_reload: bool = False
     notification_email: tuple[str, ...] = ()
     notification_email_from: str = ""
     smtp_server: MailServer | None = None

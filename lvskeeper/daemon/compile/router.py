@@ -100,6 +100,7 @@ def compile_router(
         boot_delay=settings.vrrp_delay_after_boot,
         unknown_vrids=settings.log_unknown_vrids,
         fifos=tuple(fifos(settings, defaults, director=bool(config.served))),
+        states_on_reload=settings.fifo_write_vrrp_states_on_reload,
         notify_timeout=notify_timeout(config),
         script_security=settings.enable_script_security,
         mail=mail(settings),

@@ -30,6 +30,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "boot_delay": ("vrrp_delay_after_boot", Effect.RESTART),
     "unknown_vrids": ("log_unknown_vrids", Effect.NOTHING),
     "fifos": ("FIFOs of the router", Effect.NOTHING),
+    "states_on_reload": ("fifo_write_vrrp_states_on_reload", Effect.NOTHING),
     "notify_timeout": ("notify_timeout", Effect.NOTHING),
     "script_security": ("enable_script_security", Effect.NOTHING),
     "mail": ("mail of the router", Effect.NOTHING),

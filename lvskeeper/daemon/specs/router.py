@@ -213,6 +213,8 @@ class RouterSpec(Struct, frozen=True):
     unknown_vrids: bool = False
     """Report adverts for VRIDs that are not configured here (``log_unknown_vrids``)."""
     fifos: tuple[Fifo, ...] = ()
+    states_on_reload: bool = False
+    """``fifo_write_vrrp_states_on_reload``."""
     notify_timeout: float = NOTIFY_TIMEOUT
     """Seconds that a notify script may run; 0 for no limit."""
     script_security: bool = False

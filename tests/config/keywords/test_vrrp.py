@@ -141,7 +141,7 @@ TABLE: dict[str, list[Row]] = {
             "v3_checksum_as_v2 log_unknown_vrids vrrp_no_swap enable_script_security "
             "vrrp_notify_priority_changes smtp_alert smtp_alert_vrrp no_email_faults "
             "smtp_alert_checker no_checker_emails checker_log_all_failures rs_init_notifies "
-            "use_symlink_paths set_supplementary_groups"
+            "use_symlink_paths set_supplementary_groups fifo_write_vrrp_states_on_reload"
         ),
         ("vrrp_strict", "no", False),
     ],

@@ -1,6 +1,7 @@
 """The router role at the end of a channel, with an instance on the loopback interface."""
 
 import asyncio
+import os
 import socket
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -16,7 +17,9 @@ from support.waiting import LIMIT, until
 
 from lvskeeper.core.fullnat.ruleset import Ruleset, render
 from lvskeeper.core.fullnat.takeover_hold import Hold
-from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec, Start
+from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.trackers import ScriptSpec
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Peer, Rules
@@ -34,7 +37,14 @@ from lvskeeper.daemon.ipc.channel import (
 from lvskeeper.daemon.planning.change import Change
 from lvskeeper.daemon.planning.router_reload import compare_router
 from lvskeeper.daemon.router.role import RouterRole
-from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
+from lvskeeper.daemon.specs.common import Fifo, Script
+from lvskeeper.daemon.specs.router import (
+    GroupConfig,
+    InstanceConfig,
+    Notifies,
+    RouterSpec,
+    TrackedScript,
+)
 from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import VrrpImpaired, VrrpReport, VrrpStateChanged
@@ -122,6 +132,79 @@ async def test_a_reload_sends_the_state_of_the_newly_followed_instance(
         received = await boss.apply(2, RouterSpec(instances=instances, sync_instance="VI_2"))
         reported = SyncRole(master=True, others=True)
         assert reported in received or reported in await boss.receive(reported)
+
+
+def with_spec(instance: InstanceConfig, **changes: object) -> InstanceConfig:
+    return replace(instance, spec=replace(instance.spec, **changes))
+
+
+@asynccontextmanager
+async def fifo_lines(path: Path) -> AsyncIterator[list[str]]:
+    """Make a FIFO; yield the list that gets its lines."""
+    os.mkfifo(path, 0o600)
+    pipe, lines, loop = os.open(path, os.O_RDWR), [], asyncio.get_running_loop()
+    loop.add_reader(pipe, lambda: lines.extend(os.read(pipe, 1 << 16).decode().splitlines()))
+    try:
+        yield lines
+    finally:
+        loop.remove_reader(pipe)
+        os.close(pipe)
+
+
+async def test_the_first_transition_waits_for_the_script_host(tmp_path: Path) -> None:
+    instance = replace(config(1), notifies=Notifies(backup=Script(("/bin/true",))))
+    async with role(tmp_path) as boss:
+        await boss.apply(1, RouterSpec(instances=(instance,)))
+        assert boss.role._reconciler._scripts._host.ready
+
+
+@pytest.mark.parametrize(
+    ("program", "priority", "states"),
+    [
+        ("/bin/false", 200, ["FAULT"]),
+        ("/bin/true", 200, ["BACKUP", "MASTER"]),
+        ("/bin/true", 255, ["MASTER"]),
+    ],
+)
+async def test_a_member_reports_backup_only_when_its_whole_group_can_start(
+    tmp_path: Path, program: str, priority: int, states: list[str]
+) -> None:
+    one, two = (with_spec(config(vrid), priority=priority, start=Start.MASTER) for vrid in (1, 2))
+    spec = RouterSpec(
+        instances=(with_spec(one, tracks=(Track(TrackId(TrackKind.SCRIPT, "check")),)), two),
+        groups=(GroupConfig(GroupSpec("G", (one.spec.key, two.spec.key))),),
+        scripts=(TrackedScript("check", Script((program,)), ScriptSpec(timeout=LIMIT)),),
+        fifos=(Fifo(str(tmp_path / "fifo")),),
+    )
+    async with fifo_lines(tmp_path / "fifo") as lines, role(tmp_path) as boss:
+        await boss.apply(1, spec)
+        await until(lambda: f'GROUP "G" {states[-1]} 0' in lines)
+        for name in ('"VI_1"', '"VI_2"', '"G"'):
+            assert [line.split()[2] for line in lines if name in line] == states
+
+
+@pytest.mark.parametrize("is_set", [False, True])
+async def test_a_reload_can_write_the_states_again(tmp_path: Path, is_set: bool) -> None:
+    master, backup = config(1), with_spec(config(2), interval=40.0)
+    spec = RouterSpec(
+        instances=(master, backup),
+        groups=(GroupConfig(GroupSpec("G", (master.spec.key,))),),
+        fifos=(Fifo(str(tmp_path / "fifo")),),
+        states_on_reload=is_set,
+    )
+    added = with_spec(config(3), interval=40.0)
+    async with fifo_lines(tmp_path / "fifo") as lines:
+        async with role(tmp_path) as boss:
+            await boss.apply(1, spec)
+            await until(lambda: 'GROUP "G" MASTER 0' in lines)
+            lines.clear()
+            await boss.apply(2, replace(spec, instances=(master, backup, added)))
+        await until(lambda: 'GROUP "G" STOP 0' in lines)
+    repeated = ['GROUP "G" MASTER 0', 'INSTANCE "VI_2" BACKUP 200'] * is_set
+    assert [line for line in lines if "STOP" not in line] == [
+        'INSTANCE "VI_3" BACKUP 200',
+        *repeated,
+    ]
 
 
 @pytest.mark.parametrize("seconds", [0.0, 60.0])

@@ -28,6 +28,11 @@ def _runs_scripts(spec: RouterSpec) -> bool:
     return has_script or any(fifo.reader for fifo in spec.fifos)
 
 
+def _can_start(unit: Sequence[Instance]) -> bool:
+    """Return whether each member of *unit* has its tracking results, and no fault."""
+    return all(member.state not in {State.INIT, State.FAULT} for member in unit)
+
+
 @final
 class Notifications(Component):
     """Connects the notifier to the instances."""
@@ -39,6 +44,10 @@ class Notifications(Component):
         self._is_stopping = False
         self._delayed: Final[dict[InstanceKey | str, TimerHandle]] = {}
         """The notifications of BACKUP that wait, by instance or by the name of a sync group."""
+        self._held: Final[dict[InstanceKey, Callable[[], None]]] = {}
+        """The first notifications of members, until the others have their tracking results."""
+        self._changed: Final[set[InstanceKey | str]] = set()
+        """The instances and sync groups that had a transition since the last reload began."""
 
     @override
     async def prepare(self, spec: RouterSpec) -> None:
@@ -49,6 +58,7 @@ class Notifications(Component):
     @override
     def before_instances(self, spec: RouterSpec) -> None:
         self._notifier.configure(spec)
+        self._changed.clear()
 
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
@@ -56,6 +66,21 @@ class Notifications(Component):
             # The sync daemon may now follow another instance, which may have no transition soon.
             for key, runtime in self._instances.runtimes.items():
                 self._notifier.send_sync_state(runtime.name, self._instances.state(key))
+            self._release_held()
+            if spec.states_on_reload:
+                self._repeat_states()
+
+    def _repeat_states(self) -> None:
+        """Write the states that the reload has not changed; keepalived leaves out the masters."""
+        for name, group in self._instances.groups.items():
+            if name not in self._changed and group.state is not State.INIT:
+                self._notifier.repeat("GROUP", name, group.state, 0)
+        for key, machine in self._instances.machines.items():
+            is_due = key not in self._changed and key not in self._held
+            if is_due and machine.state in {State.BACKUP, State.FAULT}:
+                self._notifier.repeat(
+                    "INSTANCE", machine.spec.name, machine.state, machine.priority
+                )
 
     @override
     def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None:
@@ -65,10 +90,22 @@ class Notifications(Component):
         # Only a reload stops an instance while the router goes on.
         notify = partial(self._notifier.on_state, runtime, effect, deleted=not self._is_stopping)
         is_backup = effect.new is State.BACKUP and runtime.key in self._instances.machines
-        self._notify(runtime.key, notify, self._instances.unit(runtime.key) if is_backup else ())
+        backups = self._instances.unit(runtime.key) if is_backup else ()
+        self._held.pop(runtime.key, None)
+        if effect.old is State.INIT and not _can_start(backups):
+            # If the group starts in FAULT, keepalived runs no `notify_backup`.
+            self._held[runtime.key] = notify
+        else:
+            self._notify(runtime.key, notify, backups)
+
+    def _release_held(self) -> None:
+        for key in list(self._held):
+            if _can_start(unit := self._instances.unit(key)):
+                self._notify(key, self._held.pop(key), unit)
 
     @override
     def on_group(self, change: fx.GroupChanged) -> None:
+        self._release_held()
         group = self._instances.groups.get(change.name) if change.new is State.BACKUP else None
         notify = partial(self._notifier.on_group, change)
         self._notify(change.name, notify, group.members if group else ())
@@ -81,10 +118,14 @@ class Notifications(Component):
         The owner of the addresses is master at once, so its `notify_backup` could end after its
         `notify_master`. keepalived runs none. It runs here only if the owner must wait after all.
         """
+        self._changed.add(subject)
         if (delayed := self._delayed.pop(subject, None)) is not None:
             delayed.cancel()
         now = self._driver.now
-        if backups and all(backup.spec.owner and backup.deadline() <= now for backup in backups):
+        if backups and all(
+            backup.spec.owner and (backup.deadline() <= now or backup.waits_for_group)
+            for backup in backups
+        ):
             self._delayed[subject] = self._loop.call_later(backups[0].master_down, notify)
         else:
             notify()

@@ -203,6 +203,10 @@ class VrrpNotifier:
             word = "MASTER_PRIORITY" if state is State.MASTER else "BACKUP_PRIORITY"
             self._write("INSTANCE", name, word, priority, passing=True)
 
+    def repeat(self, kind: Kind, name: str, state: State, priority: int) -> None:
+        """Write a state to the pipes again, for a reader that a reload has restarted."""
+        self._write(kind, name, state.value, priority, passing=False)
+
     def _notify(
         self,
         kind: Kind,
