@@ -18,7 +18,7 @@ def main(program: str, folder: str) -> int:
     isolate_files()
     mount(f"{folder}/lib", "/var/lib", "none", MS_BIND)
     mount(folder, "/run", "none", MS_BIND)
-    os.setsid()  # at a stop, keepalived signals its whole process group
+    os.setsid()  # as under a service manager; the kernel shares the processors by session
     if program == "keepalived":
         os.execvp(program, ARGV)
     sys.argv = ARGV

@@ -2,20 +2,59 @@
 
 from typing import Final
 
+from lvskeeper.daemon.notify.fifo_reader import EXIT_TIMEOUT
 from lvskeeper.daemon.notify.script_queue import ORDER_TIMEOUT
-from timelines.stories import Step, Story
-from timelines.timeline import EARLY, LATE, ORDER, Difference, Event
+from timelines.stories import OUTCOMES, OWNER, Step, Story
+from timelines.timeline import EARLY, EXTRA, LATE, MISSING, ORDER, READER, Difference, Event
 
 IN_ORDER: Final = "several notify scripts of one instance, group or server"
-LIMITS: Final = (IN_ORDER,)
+READER_RESTART: Final = "a reload restarts the reader of a FIFO"
+FAST_START: Final = "a start with `state MASTER`, without `notify_backup`, `notify` or a FIFO"
+FAST_OWNER: Final = (
+    "priority 255 after a fault or with `state BACKUP`, without `notify_backup`, `notify` or a FIFO"
+)
+OWNER_GROUP: Final = "a sync group with priority 255 starts, and tracks no script"
+MEMBER_FAULT: Final = "the first result of a script that one member of a sync group tracks is bad"
+LONG_CHECK: Final = "a tracked script runs for longer than its `interval`, within its `timeout`"
+PRIORITY_LINE: Final = "a reload changes the priority, with `notify_priority_changes`"
+LIMITS: Final = (
+    IN_ORDER, READER_RESTART, FAST_START, FAST_OWNER, OWNER_GROUP, MEMBER_FAULT, LONG_CHECK,
+    PRIORITY_LINE,
+)  # fmt: skip
 
 
 def limit_of(story: Story, step: Step, own: list[Event], difference: Difference) -> str | None:
     """Return the limit that explains *difference*, or None. *own* has lvskeeper's events."""
     kind, event, before, _, excess = difference
-    delayed = {EARLY: before, ORDER: before, LATE: event}.get(kind)
+    file, is_early = step.file, kind in {EARLY, ORDER}
+    delayed = before if is_early else event if kind == LATE else None
+    is_owner, is_start = file.priority == OWNER, step.action == "start"
+    is_here = event.machine == step.machine
+    # The old master's scripts are as early as the new master's
+    hurries = is_early and not _has_backup_script(story) and step.action != "stop"
     limits = {
         IN_ORDER: delayed and _has_waited(delayed, own) and excess <= ORDER_TIMEOUT,
+        READER_RESTART: step.action == "reload"
+        and delayed
+        and delayed.machine == step.machine
+        and (delayed.is_line or delayed.text == READER)
+        and excess <= EXIT_TIMEOUT,
+        FAST_START: hurries and step.action != "check" and file.state == "MASTER",
+        FAST_OWNER: hurries and is_owner,
+        OWNER_GROUP: is_start
+        and is_owner
+        and story.grouped
+        and not file.tracks
+        and is_here
+        and _is_owners_start(file.state, difference),
+        MEMBER_FAULT: is_start
+        and story.grouped
+        and kind == EXTRA
+        and is_here
+        and event.subject == "two"
+        and "fault" in event.text.lower(),
+        LONG_CHECK: kind == LATE and before.is_check and excess <= _skipped_seconds(story, step),
+        PRIORITY_LINE: step.action == "reload" and kind == EXTRA and "_PRIORITY " in event.text,
     }
     return next((name for name in LIMITS if limits[name]), None)
 
@@ -28,3 +67,24 @@ def _has_waited(script: Event, events: list[Event]) -> bool:
         for other in events
         if other.is_script
     )
+
+
+def _has_backup_script(story: Story) -> bool:
+    scripts = story.scripts | (story.group_scripts if story.grouped else {})
+    return bool(story.fifo or scripts.keys() & {"notify_backup", "notify"})
+
+
+def _is_owners_start(state: str, difference: Difference) -> bool:
+    kind, text = difference.kind, difference.event.text.lower()
+    if state == "MASTER":
+        return kind == EXTRA and difference.event.subject == "both" and "master" in text
+    return not state and (kind in {EARLY, ORDER} or (kind == MISSING and "backup" in text))
+
+
+def _skipped_seconds(story: Story, step: Step) -> float:
+    """Return how much later the status can change because no runs of the check overlap."""
+    check = story.check
+    if min(OUTCOMES[step.outcome][0], check.timeout) <= check.interval:
+        return 0.0
+    runs = check.rise if check.passes(step.outcome) else check.fall
+    return (runs - 1) * (check.timeout - check.interval) + ORDER_TIMEOUT

@@ -19,15 +19,22 @@ from timelines.timeline import CHECK, SIGNAL, Event, Timeline
 QUIET_SECONDS: Final = 1.0
 """A step ends this long after its timers and after its last event."""
 POLL_INTERVAL: Final = 0.05
-SCRIPTS: Final = {
-    "notify": 'record "${*:2}"; sleep "$1"; record end',
-    # keepalived sends SIGTERM right after its last lines, so the reader first empties the FIFO.
-    # Only in POSIX mode does the signal interrupt `read`.
-    "reader": 'set -o posix; trap ending=1 TERM; record "reader starts"; exec <"$1"\n'
-    'while { [ -z "$ending" ] || read -t 0; } && read -r line; do record "fifo $line"; done',
-    "check": 'read -r seconds status outcome </run/outcome; record "check $outcome"\n'
-    '[ "$seconds" = 0 ] || sleep "$seconds"; exit "$status"',
-}
+NOTIFY: Final = 'record "${*:2}"; sleep "$1"; record end'
+TRACKED: Final = """
+read -r seconds status outcome </run/outcome
+record "check $outcome"
+[ "$seconds" = 0 ] || sleep "$seconds"
+exit "$status"
+"""
+READER: Final = """
+record "reader starts"
+exec <"$1"
+(trap "" TERM; while read -r line; do record "fifo $line"; done) <&0 &
+trap 'while read -t 0 && kill -0 %1; do sleep 0.02; done; sleep 0.05; kill -KILL %1' TERM
+wait
+"""
+"""keepalived sends SIGTERM right after its last lines, so the reader empties the FIFO first."""
+SCRIPTS: Final = {"notify": NOTIFY, "check": TRACKED, "reader": READER}
 HEAD: Final = """#!/bin/bash
 record() {{ echo "${{EPOCHREALTIME/,/.}} {machine} $$ $1" >>/run/events; }}
 """

@@ -12,6 +12,7 @@ LATE_TOLERANCE: Final = 0.5
 """Seconds by which an event may come later, counted from the first event of its step."""
 SIGNAL: Final = "signal"
 CHECK: Final = "check"
+READER: Final = "reader starts"
 MISSING, EXTRA, KILLED, ORDER, EARLY, LATE = "missing", "extra", "killed", "order", "early", "late"
 
 
