@@ -179,7 +179,7 @@ def test_a_stop_resigns_for_a_whole_group_although_one_member_gets_no_answer():
     ],
 )
 def test_a_script_of_the_old_master_gets_the_skew_time(
-    step, script, head_start, fast, layout, watch
+    step, script, head_start, *, fast, layout, watch
 ):
     setup = Setup(weight="0", lines=f"{script} /bin/true\n{fast}", layout=layout, watch=watch)
     outcome = play(setup, step)

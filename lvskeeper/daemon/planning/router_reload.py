@@ -72,7 +72,7 @@ _CONFIG: Final[dict[str, Meaning]] = {
 }
 _SEEN: Final = frozenset({"spec", "rules", "addresses", "routes", "policies", "vmac"})
 _SPEC_SEEN: Final = frozenset(
-    {"key", "version", "interval", "source", "addresses", "accept", "preempt"}
+    {"scripted", "key", "version", "interval", "source", "addresses", "accept", "preempt"}
 )
 _RULES: Final[dict[str, Meaning]] = {
     "auth": ("authentication", Effect.INTERRUPTS),

@@ -9,6 +9,7 @@ from support.config.memory_files import MemoryFiles
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import load
 from lvskeeper.core.vrrp.spec import AnnounceSpec, GroupSpec, InstanceSpec, Start
+from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.core.vrrp.types import InstanceKey
@@ -226,6 +227,7 @@ def test_the_machine_of_a_full_instance() -> None:
             track(TrackKind.FILE, "load", 1),
             track(TrackKind.PROCESS, "web"),
         ),
+        scripted=(State.INIT, State.BACKUP, State.FAULT),
     )
 
 

@@ -1,9 +1,8 @@
 """Passes transitions to the notifier: notify scripts, named pipes, mails and the sync daemon."""
 
-from asyncio import TimerHandle
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.instance import Instance
@@ -14,6 +13,9 @@ from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.typing_compat import override
+
+if TYPE_CHECKING:
+    from asyncio import TimerHandle
 
 SCRIPT_TIMEOUT: Final = 2.0
 """Seconds that notify scripts get to finish at a stop."""

@@ -136,6 +136,11 @@ def test_a_master_that_dies_within_the_preempt_delay_is_replaced_in_time() -> No
     assert vi.state is State.MASTER
 
 
+def test_a_starting_master_leaves_notify_backup_the_whole_master_down_time() -> None:
+    vi = backup(spec(start=Start.MASTER, scripted=(State.BACKUP,)))
+    assert vi.deadline() - vi.since == pytest.approx(3.609375)
+
+
 @pytest.mark.parametrize("changes", [{"preempt": False}, {"start": Start.MASTER}])
 def test_preempt_delay_is_for_preempting_backups(changes: dict[str, object]) -> None:
     vi = backup(spec(preempt_delay=10, **changes))

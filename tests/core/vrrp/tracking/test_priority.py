@@ -280,9 +280,10 @@ def test_a_script_gets_the_time_in_which_we_stood_still_but_once() -> None:
 def test_a_script_that_obeys_sigterm_with_success_has_still_failed() -> None:
     tracker = ScriptTracker(ScriptSpec(), 100.0)
     tracker.on_timer(100.0)
-    assert tracker.on_timer(101.0) == [ScriptAction.TERMINATE, ScriptAction.SKIP]
+    assert tracker.on_timer(101.0) == [ScriptAction.TERMINATE]
     tracker.on_exit(well=True)
     assert tracker.status == FAILED
+    assert tracker.on_timer(101.01) == [ScriptAction.RUN]
 
 
 def test_a_result_without_a_run_is_a_bug() -> None:

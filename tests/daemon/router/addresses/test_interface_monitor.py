@@ -218,8 +218,22 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
             it.host.ip(f"address add {own}")
             await asyncio.sleep(2 * ADDRESS_LOSS_DELAY)
         assert it.changes[before:] == []
+        assert it.instances.runtimes[one.spec.key].counters.zero_sent == 3
         it.host.ip(f"address delete {own}")
         await until(lambda: it.instances.state(one.spec.key) is State.FAULT)
+
+
+async def test_a_master_warns_its_peers_before_ifdown_takes_the_link(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        monkeypatch.setattr(guard_module, "ADDRESS_LOSS_DELAY", 3600)
+        one = replace(config(), addresses=(HeldAddress(VIP, 32, DEVICE),), vmac=None)
+        it.begin(one)
+        await until(lambda: it.instances.is_master(one.spec.key))
+        it.host.ip(f"address flush dev {DEVICE}")
+        await until(lambda: it.instances.runtimes[one.spec.key].counters.zero_sent == 1)
+        assert it.instances.is_master(one.spec.key)
 
 
 async def test_a_flapping_link_counts_as_up_when_its_wait_is_over(
