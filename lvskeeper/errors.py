@@ -73,3 +73,5 @@ class Unstartable(NamedTuple):
     hint: str
     missing: bool = False
     """Whether the script's file or user is missing; then keepalived does not run it either."""
+    untracked: bool = False
+    """Whether instances go on without tracking it, as in keepalived, instead of failing."""

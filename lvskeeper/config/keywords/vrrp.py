@@ -364,7 +364,8 @@ _GLOBAL_PROCESS: Final = (
         "their user. `lvskeeper run` always does.",
     ),
     define.bare(
-        "enable_script_security", "Do not run scripts as root if another user can change them."
+        "enable_script_security",
+        "Do not run scripts with root's user or group if another user can change them.",
     ),
 )
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from enum import Enum
-from typing import final
+from typing import Final, final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.builder.findings import Script
@@ -14,6 +14,8 @@ from lvskeeper.config.model.config import Config
 from lvskeeper.errors import Unstartable
 from lvskeeper.keepalived_rules import SCRIPT_USER
 
+UNTRACKED: Final = "no instance tracks it until a reload finds it safe"
+
 
 @final
 class _Result(Enum):
@@ -22,6 +24,7 @@ class _Result(Enum):
     FAULT = "each instance that tracks it enters FAULT, on every director with this file"
     IMPAIRED = "each instance that tracks it is impaired"
     FAILED = "it always counts as failed"
+    UNTRACKED = UNTRACKED
     NO_CHECK = "the check has no result, and its real server keeps its state"
     NOT_RUN = "it does not run"
 
@@ -67,6 +70,8 @@ def _starts(
             continue
         seen.add((argv[0], who, result))
         if problem := host.start_problem(argv, who, secure=secure):
+            if problem.untracked and keyword == "script":
+                result = _Result.UNTRACKED
             if result is _Result.FAULT or problem.reason != host.user_problem(who.user):
                 yield _unstartable(script, problem, result)
         elif argv[0] not in seen and (why := host.script_risk(argv, who)):
@@ -82,6 +87,7 @@ def _unstartable(script: Script, problem: Unstartable, result: _Result) -> Diagn
     # keepalived drops a check that it cannot start, but lvskeeper still counts its result.
     unused = script.at.words[0] == "script" or problem.missing
     differs = result is not _Result.NOT_RUN or not unused
+    differs = differs and result is not _Result.UNTRACKED
     return warning(Code.SCRIPT, span, message, problem.hint, blocks_switch=differs)
 
 

@@ -100,7 +100,21 @@ def load_file(
     if loaded.config is None:
         return findings
     findings = replace(findings, files=_encoded(own_files.view(loaded.sources)))
-    result = _with_specs(findings, loaded.config, options, own, last)
+    config = loaded.config
+    if config.vrrp and config.vrrp.scripts and (starting or host is not None):
+        from lvskeeper.daemon.compile.unsafe_scripts import without_unsafe_scripts
+
+        config, reasons = without_unsafe_scripts(config, host)
+        if host is None:
+            # The lint has not looked at this machine. The log shows only the first warning.
+            code = Code.SCRIPT.number
+            added = (f"{path}: warning: {reason} [{code}]" for reason in reasons)
+            findings = replace(
+                findings,
+                warnings=(*added, *findings.warnings),
+                codes=(code,) * len(reasons) + findings.codes,
+            )
+    result = _with_specs(findings, config, options, own, last)
     return replace(result, fingerprint=loaded.fingerprint) if result.control.cluster else result
 
 

@@ -13,7 +13,15 @@ import msgspec
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.daemon.ipc.packets import MAX_PACKET
-from lvskeeper.daemon.scripts.child import PATH, find_script, locate, with_system_folders
+from lvskeeper.daemon.scripts.child import (
+    OURSELVES,
+    PATH,
+    account_of,
+    find_script,
+    locate,
+    with_system_folders,
+)
+from lvskeeper.daemon.scripts.security import refusal
 from lvskeeper.daemon.scripts.startable import file_problem
 from lvskeeper.errors import Unstartable
 from lvskeeper.kernel.system.accounts import Account, acting_as, run_lookup
@@ -22,6 +30,7 @@ from lvskeeper.kernel.system.weak_place import weak_place
 
 MAX_ARGUMENT: Final = 128 * 1024 - 1
 """Bytes of one argument that the kernel accepts."""
+_ROOT: Final = Account(0, 0, ())
 
 
 def start_problem(
@@ -48,23 +57,19 @@ def start_problem(
             return os.access(file, right, effective_ids=True)
 
     folders = with_system_folders(os.environ.get("PATH", ""))
-    # A daemon that does not run as root applies script security to each script that it runs as
-    # root.
     own_is_root = service.user == "root" if service else os.geteuid() == 0 or not is_daemon
-    guarded = user == "root" and (secure or not own_is_root)
+    ids = account or (_ROOT if user == "root" else account_of(OURSELVES))
+    unsafe = None
+    with suppress(OSError, ValueError):  # file_problem() reports these
+        unsafe = refusal(path, ids, secure=secure, daemon_is_root=own_is_root)
     problem = file_problem(path, user, may_use, partial(find_script, folders=folders))
-    return problem or _refusal(argv, path, service, guarded=guarded)
+    return problem or unsafe or _service_problem(argv, path, service)
 
 
-def _refusal(
-    argv: Sequence[str], path: str, service: Service | None, *, guarded: bool
-) -> Unstartable | None:
-    """Return why the daemon cannot or will not start *path*, although its user could."""
+def _service_problem(argv: Sequence[str], path: str, service: Service | None) -> Unstartable | None:
+    """Return why the daemon cannot start *path*, although its user could."""
     if service and (why := service.hidden_file(path)):
         return Unstartable(why, "Move it to another folder, such as /usr/local/sbin.")
-    if guarded and (why := _weakness(path)):
-        hint = "Let only root change it and its folders, or run it as another user."
-        return Unstartable(f"root does not run a script that others can change: {why}", hint)
     longest = max(len(word.encode()) for word in argv)
     if longest > MAX_ARGUMENT or len(msgspec.json.encode(argv)) > MAX_PACKET:
         return Unstartable("its arguments are too long", "Move the command into a script.")
@@ -73,12 +78,8 @@ def _refusal(
 
 def weakness(argv: Sequence[str], who: ScriptDefaults) -> str:
     """Return how another user than root can change the program of *argv*; empty if none can."""
-    return _weakness(path) if (path := _path(argv, who)) else ""
-
-
-def _weakness(path: str) -> str:
     with suppress(OSError):
-        return weak_place(path)
+        return weak_place(path) if (path := _path(argv, who)) else ""
     return ""
 
 

@@ -24,6 +24,7 @@ from typing import Any, Final, TypeVar, final
 from msgspec import Struct
 
 from lvskeeper.keepalived_rules import KeepalivedRules
+from lvskeeper.kernel.system.accounts import Account
 from lvskeeper.kernel.system.capabilities import effective, without_ambient
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor, open_memory_file
 
@@ -45,6 +46,8 @@ PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """Where the program of a script is searched, as by `check`. The script gets more folders."""
 OPEN_FILES: Final = 1024
 """Soft limit of open files for scripts. Programs that use select(2) fail with more."""
+UNSAFE_VARIABLES: Final = ("IFS", "LD_LIBRARY_PATH", "LD_PRELOAD")
+"""No script gets these, as in keepalived 2.4: they make a safe file run code from elsewhere."""
 FACT_PREFIX: Final = "LVSKEEPER_"
 _INHERITED: Final = "LVSKEEPER_FOR_SCRIPTS_"
 
@@ -70,6 +73,15 @@ class Identity(Struct, frozen=True):
 
 
 OURSELVES: Final = Identity()
+
+
+def account_of(who: Identity) -> Account:
+    """Return the IDs that a child of this process has with *who*."""
+    return Account(
+        os.geteuid() if who.user is None else who.user,
+        os.getegid() if who.group is None else who.group,
+        os.getgroups() if who.extra_groups is None else who.extra_groups,
+    )
 
 
 def identity(user: str, group: str, *, all_groups: bool = True) -> Identity:
@@ -292,12 +304,13 @@ def start_child(
 def _without_links(program: str) -> str:
     """Return the real path of *program*; keep its name if the real folder has an alias of it.
 
-    keepalived does so, because programs such as busybox act according to their name.
+    keepalived does so, because programs such as busybox act according to their name. A third user's
+    alias does not count, because that user could redirect it after the check of the program.
     """
     real = Path(os.path.realpath(program))
     named = real.parent / Path(program).name
     with contextlib.suppress(OSError):
-        if named.samefile(real):
+        if named.samefile(real) and named.lstat().st_uid in {0, real.stat().st_uid}:
             return str(named)
     return str(real)
 

@@ -28,9 +28,11 @@ from lvskeeper.daemon.scripts.child import (
     KILL_DELAY,
     OPEN_FILES,
     OURSELVES,
+    UNSAFE_VARIABLES,
     ChildProcess,
     Identity,
     Output,
+    account_of,
     environment,
     explain,
     first_of,
@@ -39,7 +41,7 @@ from lvskeeper.daemon.scripts.child import (
     standard_input,
     start_child,
 )
-from lvskeeper.daemon.scripts.security import weak_command, weak_program
+from lvskeeper.daemon.scripts.security import refusal, weak_command
 from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.kernel.system.capabilities import inherited
 from lvskeeper.kernel.system.scheduling import drop_oom_protection
@@ -73,7 +75,7 @@ class RunOptions(msgspec.Struct, frozen=True):
     """The rights and the lifetime of a program."""
 
     secure: bool = False
-    """Refuse to run it as root if another user could change it."""
+    """Refuse to run it with root's rights if another user could change it."""
     stays: float = 0.0
     """Seconds that it may continue if the role dies."""
     alone: bool = False
@@ -238,6 +240,8 @@ class _Host:
             all_groups = run.rules is None or run.rules.supplementary_groups
             who = await self._identity((run.user, run.group, all_groups))
             variables = environment(run.facts, locale=run.rules is None)
+            unsafe = () if run.options.trusted else UNSAFE_VARIABLES
+            removed = [name for name in unsafe if variables.pop(name, "")]
             if run.rules is not None:
                 argv = (locate(argv[0], run.rules, variables["PATH"]) or argv[0], *argv[1:])
             rights = await self._rights(argv, run.options, who)
@@ -263,6 +267,8 @@ class _Host:
                 output.listen()
                 code = await asyncio.shield(child.ended)
                 written = output.finish()
+            if code > 0 and removed:
+                written += f" (scripts do not get {', '.join(removed)}: set it in the script)"
         except (OSError, ValueError, LookupError) as error:
             self._send(Unstarted(run.id, _why_unstarted(error, argv[0])))
         except asyncio.CancelledError:
@@ -279,14 +285,11 @@ class _Host:
     ) -> frozenset[str]:
         """Return the capabilities that the program of *argv* inherits from this process.
 
-        Raises ``ValueError`` if it must not run as root.
+        Raises ``ValueError`` if it must not run.
         """
-        own = os.geteuid()
-        user = own if who.user is None else who.user
-        as_root = user == 0 and (options.secure or own != 0)
         # In threads, because the file system may hang
-        if as_root and (risk := await asyncio.to_thread(weak_program, argv)):
-            raise ValueError(f"not run as root: {risk}")
+        if options.secure or who.user == 0:
+            await asyncio.to_thread(_require_safe, argv[0], who, secure=options.secure)
         if options.trusted:
             return inherited()
         rights = inherited() & EXAMINING
@@ -329,6 +332,13 @@ class _Host:
 
     def _send(self, message: ToRole) -> None:
         self._packets.send(self._encoder.encode(message))
+
+
+def _require_safe(program: str, who: Identity, *, secure: bool) -> None:
+    """Raise ``ValueError`` with the cause and the fix if *who* must not run *program*."""
+    path, is_root = locate(program, None, ""), os.geteuid() == 0
+    if path and (problem := refusal(path, account_of(who), secure=secure, daemon_is_root=is_root)):
+        raise ValueError(f"{problem.reason}. {problem.hint.removesuffix('.')}")
 
 
 def _why_unstarted(error: OSError | ValueError | LookupError, program: str) -> str:

@@ -1,19 +1,57 @@
-"""Checks whether only root can change a script: then it may run as root, or with capabilities.
+"""Checks whether only root can change a script: then it may have root's rights, or capabilities.
 
-The check happens when the script is about to start, not when the configuration is loaded. Between
-the check and the start the script stays safe, because only root could change that.
+The script host asks before each start, and ``check`` asks the same function. Between the check and
+the start the script stays safe, because only root could change that.
 """
 
 import os
 import re
+import stat
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
 from lvskeeper.daemon.scripts.child import find_script
+from lvskeeper.errors import Unstartable
+from lvskeeper.kernel.system.accounts import Account
 from lvskeeper.kernel.system.weak_place import weak_place
 
 _INTERPRETER: Final = re.compile(r"(ba|da|k|z)?sh|busybox|(perl|php|python|ruby)[\d.]*")
+
+
+def refusal(path: str, who: Account, *, secure: bool, daemon_is_root: bool) -> Unstartable | None:
+    """Return why *who* must not run the program at the absolute *path*.
+
+    *secure* is ``enable_script_security``. Raises ``OSError`` if the program is missing: in a
+    folder such as /tmp, another user could create it before the start.
+    """
+    # A daemon that is not root guards the scripts that it runs as root, whatever its file says.
+    if not secure and (daemon_is_root or who.user != 0):
+        return None
+    try:
+        rights, other_fix = _root_rights(path, who)
+        why = rights and weak_place(path)
+    except PermissionError:
+        return None  # a daemon that is not root may see less than the script's user
+    if not why:
+        return None
+    hint = f"Let only root change it and its folders, or {other_fix}."
+    return Unstartable(f"not run {rights}: {why}", hint, untracked=who.user != 0)
+
+
+def _root_rights(path: str, who: Account) -> tuple[str, str]:
+    """Return which of root's rights the program would have, and how to run it without them."""
+    if who.user == 0:
+        return "as root", "run it as another user"
+    if 0 in {who.group, *who.groups}:
+        return "with the group root", "run it without that group"
+    found = Path(path).stat()
+    if found.st_uid == 0 and found.st_mode & stat.S_ISUID:
+        return "with set-uid root", "remove that bit with `chmod u-s`"
+    # Without the group's right to execute, the kernel ignores this bit.
+    if found.st_gid == 0 and found.st_mode & stat.S_ISGID and found.st_mode & stat.S_IXGRP:
+        return "with set-gid root", "remove that bit with `chmod g-s`"
+    return "", ""
 
 
 def weak_program(argv: Sequence[str]) -> str:

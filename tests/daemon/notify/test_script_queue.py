@@ -434,7 +434,7 @@ async def test_security_refuses_what_others_may_write(
     runner.submit("a", [Script((str(script),))], {})
     runner.configure(secure=True, ready=True)
     [outcome, *_] = await outcomes.wait_for(1)
-    assert outcome.error == f"not run as root: {script} is writable by everybody"
+    assert outcome.error.startswith(f"not run as root: {script} is writable by everybody")
     script.chmod(0o755)
     runner.submit("a", [Script((str(script),))], {})
     assert (await outcomes.wait_for(2))[1].ok

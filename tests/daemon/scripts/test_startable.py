@@ -1,6 +1,7 @@
 """`check` names each reason for which a script does not start, and a real start fails for it."""
 
 import asyncio
+import os
 import shutil
 import tempfile
 from pathlib import Path
@@ -11,8 +12,11 @@ from support.daemon.commands import command
 from lvskeeper.cli.as_keepalived.main import main as keepalived
 from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptRunner
+from lvskeeper.daemon.scripts.security import refusal
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.errors import ExitStatus
+from lvskeeper.keepalived_rules import KeepalivedRules
+from lvskeeper.kernel.system.accounts import Account
 
 pytestmark = pytest.mark.root
 
@@ -49,7 +53,7 @@ CASES = {
     "nobody may not read": (GOOD, 0o711, "nobody"),
     "there is no user 'absent'": (GOOD, 0o755, "absent"),
     "there is no group 'absent'": (GOOD, 0o755, "nobody absent"),
-    "root does not run a script that others can change": (GOOD, 0o757, ""),
+    "not run as root": (GOOD, 0o757, ""),
     "is for another type of processor": (TRUE[:18] + b"\x04\0" + TRUE[20:], 0o755, ""),
     "which does not exist": (TRUE.replace(b"/ld-linux", b"/no-linux"), 0o755, ""),
     "is damaged": (TRUE[:70], 0o755, ""),
@@ -82,14 +86,18 @@ def tracking(path, user):
     return f"script {path}\n" + f"user {user}" * bool(user)
 
 
-def succeeds(path, user):
+def result_of(path, user, *, secure=True, rules=None):
     async def run():
-        runner, script = ScriptRunner(), Script((str(path),), *user.split())
-        end = await runner.run(script, None, {}, options=RunOptions(secure=True))
+        runner, script = ScriptRunner(), Script((str(path),), *user.split(), rules=rules)
+        end = await runner.run(script, None, {}, options=RunOptions(secure=secure))
         await runner.close()
-        return end.code == 0
+        return end
 
     return asyncio.run(run())
+
+
+def succeeds(path, user):
+    return result_of(path, user).code == 0
 
 
 @pytest.mark.parametrize("reason", CASES)
@@ -110,13 +118,77 @@ def test_check_refuses_a_tracked_script_that_cannot_start(folder, reason):
         (GOOD, 0o757, "nobody"),
         (b"#! /usr/bin/env -S sh -e\n", 0o755, "nobody daemon"),
         (TRUE, 0o711, "nobody"),
+        (GOOD, 0o755, "nobody root"),
+        (TRUE, 0o6755, "nobody"),
     ],
-    ids=["only for root", "not as root", "env with options", "unreadable program"],
+    ids=[
+        "only for root",
+        "not as root",
+        "env with options",
+        "unreadable program",
+        "group root",
+        "set-uid",
+    ],
 )
 def test_check_accepts_what_starts(folder, content, mode, user):
     path = program(folder, content, mode)
     assert command("check", file_with(folder, tracking(path, user))).status == ExitStatus.OK
     assert succeeds(path, user)
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        ("with the group root", 0o755, "nobody root", "run it without that group"),
+        ("with set-uid root", 0o4755, "nobody", "remove that bit with `chmod u-s`"),
+        ("with set-gid root", 0o2755, "nobody", "remove that bit with `chmod g-s`"),
+    ],
+)
+@pytest.mark.parametrize("weak", ["file", "folder", "link"])
+def test_check_and_the_daemon_refuse_other_rights_of_root(folder, case, weak):
+    rights, mode, user, fix = case
+    path = program(folder, GOOD, mode)
+    if weak == "link":
+        path = folder / "link"
+        path.symlink_to("check")
+        os.lchown(path, 1, 1)
+        reason = f"not run {rights}: {path} belongs to daemon"
+    else:
+        (folder / "sub").mkdir()
+        path = path.rename(folder / "sub/check")
+        place = path if weak == "file" else path.parent
+        place.chmod(mode | 0o002)
+        reason = f"not run {rights}: {place} is writable by everybody"
+    hint = f"Let only root change it and its folders, or {fix}"
+    done = command("check", file_with(folder, tracking(path, user)))
+    assert done.status == ExitStatus.OK
+    assert f"{reason}, so no instance tracks it" in done.out
+    assert hint in done.out
+    assert result_of(path, user).error == f"{reason}. {hint}"
+    assert result_of(path, user, secure=False).code == 0
+
+
+def test_another_group_that_is_root_counts_too(folder):
+    path = str(program(folder, GOOD, 0o757))
+    problem = refusal(path, Account(1, 1, (1, 0)), secure=True, daemon_is_root=True)
+    assert problem.reason == f"not run with the group root: {path} is writable by everybody"
+
+
+def test_a_missing_program_is_not_safe(folder):
+    folder.chmod(0o1777)
+    with pytest.raises(FileNotFoundError):
+        refusal(f"{folder}/later", Account(0, 0, ()), secure=True, daemon_is_root=True)
+
+
+def test_a_third_users_alias_of_the_program_is_not_started(folder):
+    shared = folder / "shared"
+    shared.mkdir()
+    shared.chmod(0o1777)
+    real = program(shared, b"#!/bin/sh\necho $0\n")
+    (folder / "alias").symlink_to(real)
+    (shared / "alias").symlink_to(real)
+    os.lchown(shared / "alias", 1, 1)
+    assert result_of(folder / "alias", "", rules=KeepalivedRules()).output == str(real)
 
 
 def test_a_folder_that_the_user_may_not_enter(folder):

@@ -285,6 +285,24 @@ def script_environment():
 
 
 @shared
+def unsafe_scripts_with_rights_of_root_are_left_out():
+    """The instance serves, although each of these checks would fail."""
+    blocks = "global_defs {\n script_user nobody\n enable_script_security\n}\n"
+    kinds = {"gid": (0o757, "user nobody root"), "suid": (0o4757, ""), "sgid": (0o2757, "")}
+    for name, (mode, user) in kinds.items():
+        check = script(name, "touch /tmp/ran; exit 1")
+        check.chmod(mode)
+        blocks += f"vrrp_script {name} {{\n script {check}\n {user}\n}}\n"
+    inside = "track_script {\n gid\n suid\n sgid\n }\n"
+    inside += f"notify_backup {FILE.with_name('gid')} nobody root\n"
+    inside += f"notify_master {script('safe', 'touch /tmp/safe')} nobody root\n"
+    start("-nl", blocks + conf(inside=inside))
+    until(Path("/tmp/safe").exists)
+    assert not Path("/tmp/ran").exists()
+    assert re.search("Unsafe permissions|vrrp_script gid is not run with the group", text_of(LOG))
+
+
+@shared
 def syslog():
     lines = []
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as log:

@@ -154,7 +154,7 @@ async def test_with_script_security_root_runs_nothing_that_others_could_write(
     write_script(script, 0o777)
     result = await prober.probe(spec())
     assert result.phase is Phase.INTERNAL
-    assert result.detail == f"{script}: not run as root: {script} is writable by everybody"
+    assert result.detail.startswith(f"{script}: not run as root: {script} is writable by everybody")
     assert (await prober.probe(spec(secure=False))).ok
     write_script(script, 0o755)
     assert (await prober.probe(spec())).ok

@@ -343,7 +343,7 @@ async def test_security_refuses_what_others_may_write_for_root_only(
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, notifies)
     bench.notifier.entered("INSTANCE", "VI_1", State.BACKUP, 100, notifies)
     outcomes = await bench.ran(4)
-    assert outcomes[0].error == f"not run as root: {weak} is writable by everybody"
+    assert outcomes[0].error.startswith(f"not run as root: {weak} is writable by everybody")
     assert not outcomes[0].ok
     assert [outcome.output for outcome in outcomes[1:]] == [
         "any INSTANCE VI_1 MASTER 100",
@@ -603,7 +603,7 @@ async def test_a_reader_gets_the_path_and_the_lines_and_ends_after_the_last(
     assert bench.problems == []
 
 
-SLOW_READER = 'echo $$ >> {0}/pids; while read -r line; do sleep 0.1; echo "$$ $line" >> {0}/heard; done <"$1"'
+SLOW_READER = READER.replace('echo "$line"', 'sleep 0.1; echo "$$ $line"')
 
 
 def restarted(pipe: Path, text: str) -> RouterSpec:
@@ -791,7 +791,8 @@ async def test_security_refuses_a_reader_that_others_may_write(
     problem = await bench.reported("not run as root")
     assert problem == (
         f"reader {weak} of FIFO {pipe} cannot be started: not run as root: "
-        f"{weak} is writable by everybody; it is started again in 50 ms"
+        f"{weak} is writable by everybody. Let only root change it and its folders, "
+        "or run it as another user; it is started again in 50 ms"
     )
     weak.chmod(0o755)
     assert not (tmp_path / "ran").exists()

@@ -1,0 +1,51 @@
+"""Leaves out tracked scripts that script security refuses to another user than root.
+
+keepalived serves without them. As failures, they would put every director into FAULT.
+"""
+
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
+from msgspec.structs import replace
+
+from lvskeeper.config.lint.scripts import UNTRACKED
+from lvskeeper.config.model.config import Config
+from lvskeeper.config.model.vrrp import SyncGroup, VrrpInstance
+from lvskeeper.config.model.vrrp_resolve import used_names
+
+if TYPE_CHECKING:
+    from lvskeeper.daemon.compile.local_host import LocalHost
+
+Tracker = TypeVar("Tracker", VrrpInstance, SyncGroup)
+
+
+def without_unsafe_scripts(config: Config, host: "LocalHost | None") -> tuple[Config, list[str]]:
+    """Return *config* without those scripts, and for each script the cause and the fix.
+
+    Without *host*, the answer is for a daemon with the user of this process.
+    """
+    vrrp = config.vrrp
+    if vrrp is None or not vrrp.globals.enable_script_security:
+        return config, []
+    from lvskeeper.daemon.compile.script_start import start_problem
+
+    examine = host.start_problem if host else partial(start_problem, service=None, is_daemon=True)
+    used = used_names(vrrp, "track_script")
+    reasons: dict[str, str] = {}
+    for script in vrrp.scripts:
+        who = config.script_defaults.with_user(script.user).with_user(script.script)
+        problem = examine(script.script.argv, who, secure=True) if script.name in used else None
+        if problem and problem.untracked:
+            cause = f"vrrp_script {script.name} is {problem.reason}"
+            reasons[script.name] = f"{cause}, so {UNTRACKED}. {problem.hint}"
+
+    def without(tracker: Tracker) -> Tracker:
+        kept = (entry for entry in tracker.track_script if entry.name not in reasons)
+        return tracker.model_copy(update={"track_script": tuple(kept)})
+
+    if not reasons:
+        return config, []
+    vrrp = replace(
+        vrrp, instances=tuple(map(without, vrrp.instances)), groups=tuple(map(without, vrrp.groups))
+    )
+    return replace(config, vrrp=vrrp), [*reasons.values()]
