@@ -249,7 +249,7 @@ class Code(Enum):
         "A check binds to an address of another family than the address that it connects to.",
         "Bind to an address of the same family.",
     )
-    SCRIPT = "LK0344", "A script cannot start, or can be changed by other users."
+    SCRIPT = "LK0344", "A script cannot start, or other users can change it or a FIFO."
     SCRIPT_SECURITY = "LK0345", "Scripts run as root without a check of who can write to them."
     STICKS = "LK0346", "Persistent clients stay with a server that they should leave."
     NO_DEVICE = "LK0347", "An interface does not exist on this machine."

@@ -83,6 +83,10 @@ class Host(Protocol):
         """Return why a command that can start is unsafe or may fail; empty if there is no cause."""
         ...
 
+    def fifo_problem(self, path: str, users: Sequence[str]) -> Unstartable | None:
+        """Return why the daemon refuses the FIFO at *path*, which *users* may have made."""
+        ...
+
     def has_group(self, name: str) -> bool:
         """Return whether the group *name* exists; True also if the look-up gets no answer."""
         ...

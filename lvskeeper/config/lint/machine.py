@@ -112,6 +112,26 @@ def lint_host(built: Built, directives: Sequence[Directive], host: Host) -> Iter
     if host.for_user and not built.wrong:
         yield from absent_vips(built, host)
     yield from _control_group(built, host)
+    yield from _fifos(built, host)
+
+
+def _fifos(built: Built, host: Host) -> Iterator[Diagnostic]:
+    """Find FIFOs that another user has made."""
+    if built.config.vrrp is None:
+        return
+    given, defaults = built.config.vrrp.globals, built.config.script_defaults
+    lines = {line.words[0]: line for block in built.origin.globals for line in block.children or ()}
+    for keyword, fifo, reader in (
+        ("notify_fifo", given.notify_fifo, given.notify_fifo_script),
+        ("vrrp_notify_fifo", given.vrrp_notify_fifo, given.vrrp_notify_fifo_script),
+        ("lvs_notify_fifo", given.lvs_notify_fifo, given.lvs_notify_fifo_script),
+    ):
+        if fifo is None or keyword not in lines:
+            continue
+        if problem := host.fifo_problem(fifo.path, fifo.users(reader, defaults)):
+            message = f"FIFO {fifo.path} cannot be used: {problem.reason}"
+            span = lines[keyword].span(1)
+            yield warning(Code.SCRIPT, span, message, problem.hint, blocks_switch=True)
 
 
 def _control_group(built: Built, host: Host) -> Iterator[Diagnostic]:

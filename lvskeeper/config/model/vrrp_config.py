@@ -4,7 +4,7 @@ from typing import TYPE_CHECKING, Literal, final
 
 from msgspec import field
 
-from lvskeeper.config.model.base import Command, Model
+from lvskeeper.config.model.base import Command, Model, ScriptDefaults
 from lvskeeper.units import NO_ADDRESS, Address
 
 if TYPE_CHECKING:
@@ -29,6 +29,10 @@ class Fifo(Model, frozen=True):
     path: str
     user: str = ""
     group: str = ""
+
+    def users(self, reader: Command | None, defaults: ScriptDefaults) -> tuple[str, str]:
+        """Return the users that may have made it: its own, and the user of its *reader*."""
+        return self.user or defaults.user, defaults.with_user(reader).user if reader else ""
 
 
 @final

@@ -155,6 +155,19 @@ class LocalHost:
 
         return weakness(argv, who) or (self.service.command_problem(argv) if self.service else "")
 
+    def fifo_problem(self, path: str, users: Sequence[str]) -> Unstartable | None:
+        """Return why the daemon refuses the FIFO at *path*, which *users* may have made."""
+        from lvskeeper.daemon.scripts.security import fifo_refusal
+        from lvskeeper.kernel.system.accounts import user_ids
+
+        try:
+            owner = os.lstat(path).st_uid
+        except (OSError, ValueError):
+            return None
+        if self.for_service and self.service:
+            return fifo_refusal(owner, user_ids((self.service.user, *users)))
+        return fifo_refusal(owner, (os.geteuid(), *user_ids(users)))
+
     def has_group(self, name: str) -> bool:
         """Return whether the group *name* exists; also true if the lookup times out."""
         import grp

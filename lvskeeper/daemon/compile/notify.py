@@ -2,10 +2,13 @@
 
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
 from lvskeeper.config.model import vrrp_config
 from lvskeeper.config.model.base import Command, ScriptDefaults
 from lvskeeper.config.model.config import Config
 from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, LifetimeScripts, MailSpec, Script
+from lvskeeper.kernel.system.accounts import user_ids
 
 
 def script(command: Command | None, defaults: ScriptDefaults) -> Script | None:
@@ -43,8 +46,8 @@ def fifos(
 
     With *director*, the IPVS process runs the reader of the general FIFO.
     """
-    reader = None if director else settings.notify_fifo_script
-    yield from _fifo(settings.notify_fifo, reader, defaults)
+    for fifo in _fifo(settings.notify_fifo, settings.notify_fifo_script, defaults):
+        yield replace(fifo, reader=None) if director else fifo
     yield from _fifo(settings.vrrp_notify_fifo, settings.vrrp_notify_fifo_script, defaults)
 
 
@@ -59,7 +62,8 @@ def _fifo(
 ) -> Iterator[Fifo]:
     if fifo is not None:
         who = (fifo.user, fifo.group) if fifo.user else (defaults.user, defaults.group)
-        yield Fifo(fifo.path, *who, reader=script(reader, defaults))
+        owners = user_ids(fifo.users(reader, defaults))  # here, because a role must not block
+        yield Fifo(fifo.path, *who, reader=script(reader, defaults), owners=owners)
 
 
 def mail(settings: vrrp_config.VrrpGlobals) -> MailSpec:

@@ -14,6 +14,7 @@ from typing import Final, final
 
 from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY
 from lvskeeper.daemon.scripts.runner import TRUSTED, ScriptRunner
+from lvskeeper.daemon.scripts.security import fifo_refusal
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.kernel.system.safe_paths import located, open_file, remove
 
@@ -51,7 +52,7 @@ class FifoWriter:
         self._owning: asyncio.Task[None] | None = None
         self._made = _make(spec.path)
         try:
-            self._fd = _open(spec.path)
+            self._fd = _open(spec.path, spec.owners)
         except OSError:
             if self._made:
                 remove(spec.path)
@@ -210,13 +211,17 @@ def _make(path: str) -> bool:
     return True
 
 
-def _open(path: str) -> int:
+def _open(path: str, owners: tuple[int, ...]) -> int:
     """Open the pipe for both directions, so that it needs no reader and keeps its lines."""
     if not stat.S_ISFIFO(os.lstat(path).st_mode):
         # Check the type before opening, because opening a device may have side effects.
         raise FileExistsError(0, "the path exists and is not a FIFO", path)
     fd = open_file(path, os.O_RDWR | os.O_NONBLOCK | os.O_NOFOLLOW)
-    if not stat.S_ISFIFO(os.fstat(fd).st_mode):
+    found = os.fstat(fd)
+    if not stat.S_ISFIFO(found.st_mode):
         os.close(fd)
         raise FileExistsError(0, "the path exists and is not a FIFO", path)
+    if problem := fifo_refusal(found.st_uid, (os.geteuid(), *owners)):
+        os.close(fd)
+        raise FileExistsError(0, f"{problem.reason}. {problem.hint}", path)
     return fd

@@ -7,7 +7,7 @@ the start the script stays safe, because only root could change that.
 import os
 import re
 import stat
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -52,6 +52,17 @@ def _root_rights(path: str, who: Account) -> tuple[str, str]:
     if found.st_gid == 0 and found.st_mode & stat.S_ISGID and found.st_mode & stat.S_IXGRP:
         return "with set-gid root", "remove that bit with `chmod g-s`"
     return "", ""
+
+
+def fifo_refusal(owner: int, trusted: Collection[int]) -> Unstartable | None:
+    """Return why a FIFO of the user *owner* must not be used, unless it is root or *trusted*.
+
+    That user could take the events away, or send false events to the reader.
+    """
+    if owner == 0 or owner in trusted:
+        return None
+    hint = "Remove it, or write the name of its owner after its path in the configuration."
+    return Unstartable(f"it belongs to another user (ID {owner})", hint)
 
 
 def weak_program(argv: Sequence[str]) -> str:

@@ -58,6 +58,8 @@ class Fifo(Struct, frozen=True):
     group: str = ""
     reader: Script | None = None
     """Started with the path of the pipe as its last argument."""
+    owners: tuple[int, ...] = ()
+    """IDs of the users that may have made it, beside root and the daemon's user."""
 
 
 @final

@@ -2,8 +2,9 @@
 
 import contextlib
 import os
+import pwd
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple, TypeVar, final
 
@@ -63,3 +64,19 @@ def acting_as(account: Account | None) -> Iterator[bool]:
             undo.close()
             switched = False
         yield switched
+
+
+def user_ids(names: Iterable[str]) -> tuple[int, ...]:
+    """Return the IDs of the users *names* except root; skip a name without an answer."""
+    found = set()
+    for name in set(names) - {"", "root"}:
+        with contextlib.suppress(LookupError, TimeoutError):
+            found.add(run_lookup(partial(_user_id, name)))
+    return tuple(sorted(found - {0}))
+
+
+def _user_id(name: str) -> int:
+    try:
+        return pwd.getpwnam(name).pw_uid
+    except ValueError:
+        raise LookupError(name) from None  # it has a NUL

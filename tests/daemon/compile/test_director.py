@@ -449,7 +449,10 @@ def test_who_is_notified_of_real_and_virtual_servers() -> None:
     spec, router = compile_director(loaded.config), compile_router(loaded.config)
     assert router is not None
     reader = Script(("/bin/a",), "root")
-    assert spec.fifos == (Fifo("/run/all", "root", reader=reader), Fifo("/run/lvs", "bin"))
+    assert spec.fifos == (
+        Fifo("/run/all", "root", reader=reader),
+        Fifo("/run/lvs", "bin", owners=(2,)),
+    )
     # One of the two that write to the general pipe has its reader.
     assert router.fifos == (Fifo("/run/all", "root"), Fifo("/run/vrrp", "root"))
     assert (spec.mail.server, spec.mail.recipients) == ("192.0.2.25", ("a@b.example",))

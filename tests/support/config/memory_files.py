@@ -89,6 +89,9 @@ class MemoryHost:
     def is_itself(self, address: Address) -> bool:
         return address[0] == 127
 
+    def fifo_problem(self, _path: str, _users: Sequence[str]) -> None:
+        return None
+
     def has_group(self, name: str) -> bool:
         return name != "missing"
 

@@ -275,6 +275,31 @@ def fifo_script():
     until(lambda: 'INSTANCE "VI_1" MASTER 100\n' in text_of("/tmp/lines"))
 
 
+def _fifo_of(owner, user=""):
+    """Start with a FIFO that *owner* has made; return what `--config-test` says about it."""
+    sh(f"mkfifo /tmp/fifo; chown {owner} /tmp/fifo")
+    reader = script("reader", 'exec cat "$1" >/tmp/lines')
+    fifo = f"notify_fifo /tmp/fifo {user}\n notify_fifo_script {reader}\n"
+    start("-nl", f"global_defs {{\n script_user root\n {fifo}}}\n" + conf())
+    return sh(f"{PROGRAM} -t").stderr
+
+
+@shared
+def fifo_of_the_named_user():
+    assert "FIFO" not in _fifo_of("nobody", "nobody")
+    until(lambda: "MASTER" in text_of("/tmp/lines"))
+
+
+@own
+def fifo_of_another_user():
+    cause = "FIFO /tmp/fifo cannot be used: it belongs to another user (ID 1)"
+    fix = "Remove it, or write the name of its owner"
+    for report in (_fifo_of(1, "nobody"), text_of(LOG)):
+        assert cause in report, report
+        assert fix in report, report
+    assert not Path("/tmp/lines").exists()
+
+
 @shared
 def script_environment():
     """Containers and EnvironmentFile= pass settings to scripts."""
