@@ -275,6 +275,31 @@ def fifo_script():
     until(lambda: 'INSTANCE "VI_1" MASTER 100\n' in text_of("/tmp/lines"))
 
 
+def _fifo_of(owner, user=""):
+    """Start with a FIFO that *owner* has made; return what `--config-test` says about it."""
+    sh(f"mkfifo /tmp/fifo; chown {owner} /tmp/fifo")
+    reader = script("reader", 'exec cat "$1" >/tmp/lines')
+    fifo = f"notify_fifo /tmp/fifo {user}\n notify_fifo_script {reader}\n"
+    start("-nl", f"global_defs {{\n script_user root\n {fifo}}}\n" + conf())
+    return sh(f"{PROGRAM} -t").stderr
+
+
+@shared
+def fifo_of_the_named_user():
+    assert "FIFO" not in _fifo_of("nobody", "nobody")
+    until(lambda: "MASTER" in text_of("/tmp/lines"))
+
+
+@own
+def fifo_of_another_user():
+    cause = "FIFO /tmp/fifo cannot be used: it belongs to another user (ID 1)"
+    fix = "Remove it, or write the name of its owner"
+    for report in (_fifo_of(1, "nobody"), text_of(LOG)):
+        assert cause in report, report
+        assert fix in report, report
+    assert not Path("/tmp/lines").exists()
+
+
 @shared
 def script_environment():
     """Containers and EnvironmentFile= pass settings to scripts."""
@@ -282,6 +307,24 @@ def script_environment():
     check = script("check", 'test "$WEB_PORT" = 8080')
     block = f"vrrp_script web {{\n script {check}\n timeout 60\n}}\n"
     start("-n", AS_ROOT + block + conf(inside="track_script {\n web\n }"))
+
+
+@shared
+def unsafe_scripts_with_rights_of_root_are_left_out():
+    """The instance serves, although each of these checks would fail."""
+    blocks = "global_defs {\n script_user nobody\n enable_script_security\n}\n"
+    kinds = {"gid": (0o757, "user nobody root"), "suid": (0o4757, ""), "sgid": (0o2757, "")}
+    for name, (mode, user) in kinds.items():
+        check = script(name, "touch /tmp/ran; exit 1")
+        check.chmod(mode)
+        blocks += f"vrrp_script {name} {{\n script {check}\n {user}\n}}\n"
+    inside = "track_script {\n gid\n suid\n sgid\n }\n"
+    inside += f"notify_backup {FILE.with_name('gid')} nobody root\n"
+    inside += f"notify_master {script('safe', 'touch /tmp/safe')} nobody root\n"
+    start("-nl", blocks + conf(inside=inside))
+    until(Path("/tmp/safe").exists)
+    assert not Path("/tmp/ran").exists()
+    assert re.search("Unsafe permissions|vrrp_script gid is not run with the group", text_of(LOG))
 
 
 @shared
