@@ -29,11 +29,12 @@ exit "$status"
 READER: Final = """
 record "reader starts"
 exec <"$1"
-(trap "" TERM; while read -r line; do record "fifo $line"; done) <&0 &
-trap 'while read -t 0 && kill -0 %1; do sleep 0.02; done; sleep 0.05; kill -KILL %1' TERM
+(trap "" TERM; while read -r line && [ -n "$line" ]; do record "fifo $line"; done) <&0 &
+trap 'echo >/dev/fd/0; wait' TERM
 wait
 """
-"""keepalived sends SIGTERM right after its last lines, so the reader empties the FIFO first."""
+"""keepalived sends SIGTERM right after its last lines, so the reader goes on to an empty line
+that it then writes itself."""
 SCRIPTS: Final = {"notify": NOTIFY, "check": TRACKED, "reader": READER}
 HEAD: Final = """#!/bin/bash
 record() {{ echo "${{EPOCHREALTIME/,/.}} {machine} $$ $1" >>/run/events; }}

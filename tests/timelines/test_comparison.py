@@ -33,8 +33,8 @@ def test_scripts_of_two_machines_in_the_wrong_order():
 
 
 def test_a_head_start_that_is_too_short():
-    (text,) = found(STOPPING, STOPPING | {MASTER: 0.51})
-    assert text.startswith("early: `b: one notify_master` comes 0.50 s after `a: one notify_stop`")
+    (text,) = found(STOPPING, STOPPING | {MASTER: 0.46})
+    assert text.startswith("early: `b: one notify_master` comes 0.45 s after `a: one notify_stop`")
     assert text.endswith("with keepalived 0.74 s")
 
 

@@ -8,6 +8,8 @@ from typing import Final, NamedTuple
 
 EARLY_TOLERANCE: Final = 0.2
 """Seconds by which a head start may be shorter. Events that are closer have no fixed order."""
+EARLY_SHARE: Final = 0.1
+"""It may also be shorter by this share: on a busy machine, keepalived's long waits grow."""
 LATE_TOLERANCE: Final = 0.5
 """Seconds by which an event may come later, counted from the first event of its step."""
 SIGNAL: Final = "signal"
@@ -119,7 +121,7 @@ def _slack(gap: float, phase: float) -> float:
 def _head_starts(pairs: list[tuple[Event, Event]], phase: float) -> Iterator[Difference]:
     for (first, before), (second, event) in combinations(pairs, 2):
         gap, own_gap = second.time - first.time, event.time - before.time
-        excess = gap - own_gap - EARLY_TOLERANCE - _slack(gap, phase)
+        excess = gap * (1 - EARLY_SHARE) - own_gap - EARLY_TOLERANCE - _slack(gap, phase)
         if own_gap < 0 and (gap > EARLY_TOLERANCE or _have_fixed_order(first, second)):
             yield Difference(ORDER, event, before, gap, excess)
         elif excess > 0 and gap > EARLY_TOLERANCE:
