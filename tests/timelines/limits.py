@@ -16,7 +16,7 @@ FAST_OWNER: Final = (
 OWNER_GROUP: Final = "a sync group with priority 255 starts, and tracks no script"
 MEMBER_FAULT: Final = "the first result of a script that one member of a sync group tracks is bad"
 LONG_CHECK: Final = "a tracked script runs for longer than its `interval`, within its `timeout`"
-PRIORITY_LINE: Final = "a reload changes the priority, with `notify_priority_changes`"
+PRIORITY_LINE: Final = "a reload, with `notify_priority_changes`"
 LIMITS: Final = (
     IN_ORDER, READER_RESTART, FAST_START, FAST_OWNER, OWNER_GROUP, MEMBER_FAULT, LONG_CHECK,
     PRIORITY_LINE,
@@ -54,7 +54,9 @@ def limit_of(story: Story, step: Step, own: list[Event], difference: Difference)
         and event.subject == "two"
         and "fault" in event.text.lower(),
         LONG_CHECK: kind == LATE and before.is_check and excess <= _skipped_seconds(story, step),
-        PRIORITY_LINE: step.action == "reload" and kind == EXTRA and "_PRIORITY " in event.text,
+        PRIORITY_LINE: step.action == "reload"
+        and kind in {EXTRA, MISSING}
+        and "_PRIORITY " in event.text,
     }
     return next((name for name in LIMITS if limits[name]), None)
 

@@ -30,11 +30,11 @@ READER: Final = """
 record "reader starts"
 exec <"$1"
 (trap "" TERM; while read -r line && [ -n "$line" ]; do record "fifo $line"; done) <&0 &
-trap 'echo >/dev/fd/0; wait' TERM
+trap '[ -e /run/stopping ] || echo >/dev/fd/0; wait' TERM
 wait
 """
-"""keepalived sends SIGTERM right after its last lines, so the reader goes on to an empty line
-that it then writes itself."""
+"""keepalived sends SIGTERM just before the lines of a stop, so a plain reader gets them by chance.
+This reader goes on to the end of the FIFO; at a reload, to an empty line that it writes itself."""
 SCRIPTS: Final = {"notify": NOTIFY, "check": TRACKED, "reader": READER}
 HEAD: Final = """#!/bin/bash
 record() {{ echo "${{EPOCHREALTIME/,/.}} {machine} $$ $1" >>/run/events; }}
@@ -146,6 +146,7 @@ class Pair:
         machine.write("outcome", f"{seconds:g} {status} {step.outcome}\n")
         machine.write("keepalived.conf", self.story.text(step.file))
         if step.action == "start":
+            (machine.folder / "stopping").unlink(missing_ok=True)
             machine.start(self.program)
             if not step.file.tracks:
                 self.wait(lambda: has_logged(STARTED), f"no state after the {step}")
@@ -159,6 +160,7 @@ class Pair:
             # Python needs longer to read the file, so the time counts from the first sign of it
             signs = [event.time for event in self.events(began) if not event.is_check]
             return [Event(min([*signs, time.time()]) - 1e-6, step.machine, SIGNAL)]
+        (machine.folder / "stopping").touch()
         sent = Event(time.time(), step.machine, SIGNAL)
         machine.daemon.terminate()
         self.wait(lambda: machine.daemon.poll() is not None, f"no end of the {step}")

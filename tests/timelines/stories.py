@@ -15,7 +15,6 @@ WEIGHT: Final = 45
 """It changes the order of the first priorities, and makes no two priorities equal."""
 OWNER: Final = 255
 STORY_SECONDS: Final = 22.0
-"""No step is added to a story whose steps take this long."""
 SCRIPT_SECONDS: Final = (0.05, 0.5, 0.7)
 """Run times of notify scripts. keepalived ends scripts one second after a stop."""
 STATE_SCRIPTS: Final = ("notify_backup", "notify_fault", "notify_stop", "notify")
@@ -137,8 +136,8 @@ def _notify_lines(subject: str, scripts: dict[str, float]) -> list[str]:
     return [f'{word} "/run/notify {time} {subject} {word}"' for word, time in scripts.items()]
 
 
-def make_story(seed: int) -> Story:
-    """Return the story of *seed*."""
+def make_story(seed: int, seconds: float = STORY_SECONDS) -> Story:
+    """Return the story of *seed*. After *seconds*, only a last stop is added."""
     rng = random.Random(seed)
 
     def scripts() -> dict[str, float]:
@@ -157,7 +156,7 @@ def make_story(seed: int) -> Story:
         check if rng.random() < 0.7 else None, rng.random() < 0.25, fifo,
         [option for option in options if fifo and rng.random() < 0.25], scripts(), scripts(),
     )  # fmt: skip
-    _Plot(story, rng).write()
+    _Plot(story, rng).write(seconds)
     return story
 
 
@@ -177,10 +176,10 @@ class _Plot:
         self.outcomes = dict.fromkeys("ab", "passes")
         self.running: set[str] = set()
 
-    def write(self) -> None:
+    def write(self, seconds: float) -> None:
         for name in self.rng.sample("ab", 2):
             self.start(name)
-        while sum(step.seconds + 1 for step in self.story.steps) < STORY_SECONDS:
+        while sum(step.seconds + 1 for step in self.story.steps) < seconds:
             name = self.rng.choice("aab")
             if name not in self.running:
                 self.start(name)
