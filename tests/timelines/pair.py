@@ -5,11 +5,13 @@ import os
 import re
 import signal
 import subprocess
+import sys
 import tempfile
 import time
 from pathlib import Path
 from typing import Final
 
+from support.paths import ROOT, TESTS
 from support.waiting import wait_until
 
 from lvskeeper.lab import netns
@@ -76,8 +78,9 @@ class Machine:
 
     def start(self, program: str) -> None:
         with self.log.open("a") as log:
-            words = ("-m", "timelines.daemon", program, str(self.folder))
-            self.daemon = self.namespace.python(*words, stdout=log, stderr=log)
+            argv = [sys.executable, "-m", "timelines.daemon", program, str(self.folder)]
+            paths = {"PYTHONPATH": f"{ROOT}:{TESTS}"}
+            self.daemon = self.namespace.popen(argv, stdout=log, stderr=log, env=paths)
 
 
 class Pair:
