@@ -20,6 +20,11 @@ class KeepalivedRules(Struct, frozen=True):
     keeps_links: bool = False
     """``use_symlink_paths``: a program starts under the configured path, not under its real one."""
 
+    @property
+    def file_mode(self) -> int:
+        """The mode of a file that the daemon creates for other programs."""
+        return 0o666 & ~self.umask
+
 
 def to_umask(text: str) -> int | None:
     """Read a mask as C's strtol does, which is octal only after a 0; ``None`` if it is invalid."""

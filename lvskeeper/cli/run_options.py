@@ -38,7 +38,7 @@ def add_run_options(parser: argparse.ArgumentParser) -> None:
     add_reading(parser)
     _add_log(parser)
     add_keepalived(parser)
-    parser.set_defaults(console=True, on_ready=None, umask=None)
+    parser.set_defaults(console=True, on_ready=None, umask=None, report_mode=None)
     parser.epilog = (
         "SIGHUP reloads the file; a file with errors changes nothing. SIGUSR1 logs the state of "
         "every VRRP instance and the counters of SYN cookies. SIGTERM and SIGINT stop the daemon "

@@ -9,7 +9,7 @@ from typing import Final
 from lvskeeper import KEEPALIVED_VERSION
 from lvskeeper.cli.as_keepalived.options import STRAY, Given, file_of, parse, passed, reading, usage
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.keepalived_rules import to_umask
+from lvskeeper.keepalived_rules import UMASK, to_umask
 
 FEATURES: Final = (
     "NFTABLES LVS REGEX VRRP VRRP_AUTH VRRP_VMAC JSON BFD SNMP_VRRP SNMP_CHECKER SNMP_RFCV2 "
@@ -50,7 +50,8 @@ def _run(given: Given) -> int:
     if "config-test" in given:
         # Without --compat: a start skips a misspelt keyword, but a validator must refuse it.
         test = [f"--config-test={given['config-test']}", f"--file={file}", "--allow-empty"]
-        status = _lvskeeper(["run", *test, *passed(given)])
+        mode = 0o644 & ~(_mask(given["umask"]) if "umask" in given else UMASK)
+        status = _lvskeeper(["run", *test, *passed(given)], report_mode=mode)
         return TEST_FAILED if status == ExitStatus.CONFIG else status
     if "what-differs" in given:
         status = _lvskeeper(["check", *reading(given), str(file)], switching=True)
@@ -68,7 +69,7 @@ def _lvskeeper(words: Sequence[str], **settings: object) -> int:
 
 def _start(given: Given, file: Path) -> int:
     from lvskeeper.cli.as_keepalived.background import Background
-    from lvskeeper.cli.as_keepalived.pid_files import is_running, make_folders, pid_files
+    from lvskeeper.cli.as_keepalived.pid_files import is_running, make_folders, pid_files, umask_of
 
     if not _can_read(file):
         print(f"keepalived: cannot read the configuration file {file}", file=sys.stderr)
@@ -87,13 +88,16 @@ def _start(given: Given, file: Path) -> int:
         f"--run-dir={run_dir}", f"--dump-dir={temporary}",
         *(f"--{name}={path}" for name, path in pids.items()),
     ]  # fmt: skip
+    settings = {"umask": mask}
+    if "log-file" in given:
+        settings["report_mode"] = 0o666 & ~(umask_of(given, file) if mask is None else mask)
     if "dont-fork" in given:
         # Under systemd, logging to syslog too would put each line into the journal twice.
         logged = "no-syslog" not in given and Path("/dev/log").exists()
-        return _lvskeeper(words, console="log-console" in given or not logged, umask=mask)
+        return _lvskeeper(words, console="log-console" in given or not logged, **settings)
     background = Background()
     if not background.child:
-        return _lvskeeper(words, console=False, on_ready=background.ready, umask=mask)
+        return _lvskeeper(words, console=False, on_ready=background.ready, **settings)
     if status := background.wait():
         if status == ExitStatus.CONFIG:
             _lvskeeper([*words, "--config-test"])

@@ -35,7 +35,7 @@ OPTIONS: Final = {
     "log-facility": Option("S", "NAME", "daemon (default), user, local0 to local7, or 0 to 7"),
     "log-file": Option("g", "[FILE]", "also log to FILE (default: /tmp/keepalived.log)"),
     "no-syslog": Option("G", "", "do not log to syslog"),
-    "umask": Option("u", "MASK", "umask of scripts and dumps, instead of the file's"),
+    "umask": Option("u", "MASK", "umask of scripts and new files, instead of the file's"),
     "dont-release-vrrp": Option("V", "", "leave virtual addresses at a stop", passed=True),
     "dont-release-ipvs": Option("I", "", "leave the IPVS table at a stop", passed=True),
     "dont-fork": Option("n", "", "stay in the foreground"),

@@ -5,7 +5,7 @@ import json
 import os
 import zlib
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from lvskeeper.cli.as_keepalived.options import Given
 from lvskeeper.cli.defaults import (
@@ -14,7 +14,13 @@ from lvskeeper.cli.defaults import (
     FURTHER_RUN_DIR,
     default_state_dir,
 )
+from lvskeeper.keepalived_rules import UMASK
 from lvskeeper.kernel.system.safe_paths import make_folder
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from lvskeeper.config.syntax.directive import Directive
 
 RUN: Final = Path("/run")
 USUAL: Final = RUN / "keepalived.pid"
@@ -30,10 +36,16 @@ def pid_files(given: Given, file: Path) -> dict[str, Path]:
     if "pid" in chosen and chosen["pid"].resolve() != USUAL:
         return chosen  # the roles' default pid files belong to the default daemon
     found = _read_keywords(file, given.get("config-id"))
+    found.pop("umask", None)
     namespace = given.get("namespace") or found.get("net_namespace", "")
     folder = RUN / "keepalived" / namespace if found or namespace else RUN
     suffix = f"_{found['instance']}" if "instance" in found else ""
     return {name: folder / f"{stem}{suffix}.pid" for name, stem in _STEMS.items()} | chosen
+
+
+def umask_of(given: Given, file: Path) -> int:
+    """Return the ``umask`` of *file*, for the log file, which opens before the file is loaded."""
+    return int(_read_keywords(file, given.get("config-id")).get("umask", UMASK))
 
 
 def make_folders(pid_file: Path, *, keeps_state: bool) -> Path:
@@ -44,8 +56,10 @@ def make_folders(pid_file: Path, *, keeps_state: bool) -> Path:
     run_dir = _run_dir_of(pid_file)
     # Ignore errors here: the daemon reports at its start if it cannot create a needed folder.
     if pid_file.is_relative_to(RUN / "keepalived"):
+        before = os.umask(0o022)  # monitors read the pid files, whatever the umask is
         with contextlib.suppress(OSError):
             make_folder(pid_file.parent)
+        os.umask(before)
     if os.geteuid() != 0 and not os.access(run_dir if run_dir.exists() else RUN, os.W_OK):
         return pid_file.with_name(f"{pid_file.stem}.lvskeeper")
     if keeps_state and DEFAULT_STATE_DIR.is_dir() and (state_dir := default_state_dir(run_dir)):
@@ -72,7 +86,7 @@ def is_running(pid_file: Path) -> bool:
 
 
 def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
-    """Return the values that *file* gives to :data:`_KEYWORDS`.
+    """Return the values that *file* gives to :data:`_KEYWORDS`, and its ``umask``.
 
     A child process parses the file, so that the parser stays out of the daemon's memory.
     """
@@ -87,13 +101,25 @@ def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
             lines = [
                 directive.words for directive in tree.directives if directive.words[0] in _KEYWORDS
             ]
-            os.write(
-                writer, json.dumps({fields[0]: "".join(fields[1:2]) for fields in lines}).encode()
-            )
+            values = {fields[0]: "".join(fields[1:2]) for fields in lines}
+            os.write(writer, json.dumps(values | _read_umask(tree.directives)).encode())
         finally:
             os._exit(0)
     os.close(writer)
     with os.fdopen(reader, "rb") as pipe:
         found: dict[str, str] = json.loads(pipe.read() or b"{}")  # the start reports a bad file
     os.waitpid(child, 0)
+    return found
+
+
+def _read_umask(directives: "Iterable[Directive]") -> dict[str, str]:
+    found = {}
+    for block in directives:
+        for line in block.children or ():
+            if (block.words[0], line.words[0]) == ("global_defs", "umask") and line.words[1:]:
+                from lvskeeper.config.values.unsupported import umask
+                from lvskeeper.config.values.value_error import BadValueError
+
+                with contextlib.suppress(BadValueError):  # the start reports it
+                    found["umask"] = str(umask(line.words))
     return found

@@ -51,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
     from lvskeeper.daemon.runtime.fork import name_process
     from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
 
-    file = LogFile(args.log_file)
+    file = LogFile(args.log_file, args.report_mode)
     writer, pid = start_writer(file, lambda: name_process("log"))
     try:
         return _serve(args, writer, file.open_error)
@@ -232,7 +232,9 @@ def _test(args: argparse.Namespace) -> int:
         report = f"{args.file}: note: {note}\n{report}"
     if args.config_test:
         try:
-            write_file(args.config_test, report.encode(), 0o666, follow=True)
+            exact = args.report_mode is not None
+            mode = args.report_mode if exact else 0o666
+            write_file(args.config_test, report.encode(), mode, follow=True, exact=exact)
         except OSError as error:
             raise OperatorError(
                 f"{args.config_test}: {error.strerror}", status=ExitStatus.PERMISSION

@@ -310,7 +310,7 @@ _FILES: Final = (
         Keyword(
             "umask",
             "MASK|BIT ...",
-            "The umask of scripts and dumps.",
+            "The umask of scripts, and of the files that the daemon creates.",
             unsupported_values.umask,
             min_words=2,
             max_words=99,

@@ -246,6 +246,8 @@ class FileNumber(msgspec.Struct, frozen=True):
     """Initial content if the file does not exist."""
     overwrite: bool = False
     """Whether to write it even if the file exists."""
+    mode: int | None = None
+    """The mode of a file that is created; ``None`` leaves it to the daemon's umask."""
 
 
 @final

@@ -238,7 +238,7 @@ def _add_other(
         case MiscCheck():
             return replace(spec, script=_script(check, common))
         case FileCheck():
-            return replace(spec, file=_file(check, common.files[check.track_file]))
+            return replace(spec, file=_file(check, common.files[check.track_file], common.scripts))
         case BfdCheck():
             # Each change of the session takes effect at once, as in keepalived.
             return replace(spec, session=check.name, retry=0, warmup=0.0, damping=None)
@@ -294,7 +294,7 @@ def _udp(check: UdpCheck) -> health.Udp:
     )
 
 
-def _file(check: FileCheck, file: "TrackFile") -> health.FileNumber:
+def _file(check: FileCheck, file: "TrackFile", defaults: ScriptDefaults) -> health.FileNumber:
     weight = check.weight or file.weight
     init = file.init_file
     return health.FileNumber(
@@ -303,6 +303,7 @@ def _file(check: FileCheck, file: "TrackFile") -> health.FileNumber:
         reverse=weight is not None and weight.reverse,
         initial=init.value if init else None,
         overwrite=init is not None and init.overwrite,
+        mode=defaults.rules.file_mode if defaults.rules else None,
     )
 
 

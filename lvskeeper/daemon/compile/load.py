@@ -153,6 +153,9 @@ def _with_specs(
         from lvskeeper.daemon.compile.router import compile_router
 
         of_vrrp = compile_router(config, director_runs=only is not RoleName.ROUTER, node=node)
+        if of_vrrp and (rules := config.script_defaults.rules):
+            files = tuple(replace(file, mode=rules.file_mode) for file in of_vrrp.files)
+            of_vrrp = replace(of_vrrp, files=files)
         packets += own_packets.of_vrrp(of_vrrp) if of_vrrp else ()
     of_bfd = compile_bfd(config, vrrp_runs=only is not RoleName.DIRECTOR)
     packets += own_packets.of_sessions(of_bfd) if of_bfd else ()

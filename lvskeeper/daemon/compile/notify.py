@@ -7,7 +7,14 @@ from msgspec.structs import replace
 from lvskeeper.config.model import vrrp_config
 from lvskeeper.config.model.base import Command, ScriptDefaults
 from lvskeeper.config.model.config import Config
-from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, LifetimeScripts, MailSpec, Script
+from lvskeeper.daemon.specs.common import (
+    FIFO_MODE,
+    NOTIFY_TIMEOUT,
+    Fifo,
+    LifetimeScripts,
+    MailSpec,
+    Script,
+)
 from lvskeeper.kernel.system.accounts import user_ids
 
 
@@ -63,7 +70,8 @@ def _fifo(
     if fifo is not None:
         who = (fifo.user, fifo.group) if fifo.user else (defaults.user, defaults.group)
         owners = user_ids(fifo.users(reader, defaults))  # here, because a role must not block
-        yield Fifo(fifo.path, *who, reader=script(reader, defaults), owners=owners)
+        mode = defaults.rules.file_mode & 0o644 if defaults.rules else FIFO_MODE
+        yield Fifo(fifo.path, *who, reader=script(reader, defaults), owners=owners, mode=mode)
 
 
 def mail(settings: vrrp_config.VrrpGlobals) -> MailSpec:

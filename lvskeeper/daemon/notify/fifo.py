@@ -15,13 +15,12 @@ from typing import Final, final
 from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY
 from lvskeeper.daemon.scripts.runner import TRUSTED, ScriptRunner
 from lvskeeper.daemon.scripts.security import fifo_refusal
-from lvskeeper.daemon.specs.common import Fifo, Script
+from lvskeeper.daemon.specs.common import FIFO_MODE, Fifo, Script
 from lvskeeper.kernel.system.safe_paths import located, open_file, remove
 
 MAX_LATE: Final = 65_536
 """Lines that wait for room in a full pipe, one per subject: a site may lose ten thousand servers at
 the same time. One more drops the oldest."""
-MODE: Final = 0o600
 POLL_INTERVAL: Final = 0.02
 """Seconds between two looks at a pipe whose reader is being replaced."""
 
@@ -57,8 +56,15 @@ class FifoWriter:
             if self._made:
                 remove(spec.path)
             raise
+        self.set_mode(spec.mode)
         if spec.user or spec.group:
             self.own(spec)
+
+    def set_mode(self, mode: int) -> None:
+        """Change the mode, if lvskeeper made the pipe."""
+        if self._made:
+            with contextlib.suppress(OSError):  # only root can, once the pipe has another owner
+                os.fchmod(self._fd, mode)
 
     def own(self, spec: Fifo) -> None:
         """Change the owner to that of *spec* in the background, if lvskeeper made the pipe."""
@@ -205,7 +211,7 @@ class FifoWriter:
 def _make(path: str) -> bool:
     try:
         with located(path) as entry:
-            os.mkfifo(entry, MODE)
+            os.mkfifo(entry, FIFO_MODE)
     except FileExistsError:
         return False
     return True

@@ -96,6 +96,8 @@ class Fifos:
             self._pipes[fifo.path] = pipe
         elif (pipe.spec.user, pipe.spec.group) != (fifo.user, fifo.group):
             pipe.writer.own(fifo)
+        if pipe.spec.mode != fifo.mode:
+            pipe.writer.set_mode(fifo.mode)
         pipe.spec = fifo
         self._put_reader(pipe)
 

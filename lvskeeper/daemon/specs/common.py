@@ -8,6 +8,7 @@ from lvskeeper.keepalived_rules import KeepalivedRules
 
 NOTIFY_TIMEOUT: Final = 60.0
 """Seconds that a notify script may run under ``lvskeeper run``, unless the file sets a limit."""
+FIFO_MODE: Final = 0o600
 
 
 @final
@@ -60,6 +61,8 @@ class Fifo(Struct, frozen=True):
     """Started with the path of the pipe as its last argument."""
     owners: tuple[int, ...] = ()
     """IDs of the users that may have made it, beside root and the daemon's user."""
+    mode: int = FIFO_MODE
+    """Its mode, if the daemon creates it."""
 
 
 @final

@@ -142,6 +142,8 @@ class TrackedFile(Struct, frozen=True):
     """``init_file``: what to write if the file does not exist."""
     overwrite: bool = False
     """Write *initial* even if the file exists."""
+    mode: int | None = None
+    """The mode of a file that is created; ``None`` leaves it to the daemon's umask."""
 
 
 @final

@@ -141,7 +141,9 @@ class TrackedFiles:
         path = Path(file.path)
         try:
             if (file.overwrite and overwrites) or not path.exists():
-                write_file(path, b"%d\n" % file.initial, follow=True)
+                mode = 0o644 if file.mode is None else file.mode
+                content = b"%d\n" % file.initial
+                write_file(path, content, mode, follow=True, exact=file.mode is not None)
         except (OSError, ValueError) as error:
             self._on_news(FileUnwritten(file.name, file.path, explain(error)))
 

@@ -55,14 +55,26 @@ def held(path: Path | str) -> Iterator[Path]:
         yield found
 
 
-def open_file(path: Path | str, flags: int, mode: int = 0o644, *, follow: bool = False) -> int:
+def open_file(
+    path: Path | str, flags: int, mode: int = 0o644, *, follow: bool = False, exact: bool = False
+) -> int:
     """Open *path* like ``os.open``.
 
     With *follow*, the last component may be a link that root owns. Use that only for paths that the
     administrator chooses: the daemon's own folders, and the links in them, change their owner when
     the unit's user changes.
+
+    With *exact*, a new file gets *mode* whatever the umask is.
     """
-    flags |= os.O_CLOEXEC
+    is_new = exact and not Path(path).exists()
+    number = _open(path, flags | os.O_CLOEXEC, mode, follow=follow)
+    if is_new:
+        with contextlib.suppress(OSError):  # some file systems have no modes
+            os.fchmod(number, mode)
+    return number
+
+
+def _open(path: Path | str, flags: int, mode: int, *, follow: bool) -> int:
     if os.geteuid() != 0:
         return os.open(path, flags, mode)
     with _walk(Path(path), follow=follow) as (entry, folder):
@@ -83,11 +95,16 @@ def open_file(path: Path | str, flags: int, mode: int = 0o644, *, follow: bool =
 
 
 def write_file(
-    path: Path | str, content: bytes, mode: int = 0o644, *, follow: bool = False
+    path: Path | str,
+    content: bytes,
+    mode: int = 0o644,
+    *,
+    follow: bool = False,
+    exact: bool = False,
 ) -> None:
     """Replace the content of the file *path*, or create it; see :func:`open_file`."""
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NONBLOCK  # a FIFO must not block
-    with os.fdopen(open_file(path, flags, mode, follow=follow), "wb") as file:
+    with os.fdopen(open_file(path, flags, mode, follow=follow, exact=exact), "wb") as file:
         os.set_blocking(file.fileno(), True)
         file.write(content)
 

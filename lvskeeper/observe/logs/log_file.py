@@ -34,11 +34,15 @@ DISK_ERRORS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EROFS, errno.E
 class LogFile:
     """A file to append to, which is reopened after it was renamed or deleted."""
 
-    def __init__(self, path: Path) -> None:
-        """Open *path*; raise :class:`OperatorError` on any error but :data:`DISK_ERRORS`."""
+    def __init__(self, path: Path, mode: int | None = None) -> None:
+        """Open *path*; raise :class:`OperatorError` on any error but :data:`DISK_ERRORS`.
+
+        A new file gets *mode*, if given, whatever the umask is.
+        """
         self.open_error: OperatorError | None = None
         """Why it could not be opened at first; each write tries again."""
         self._path = path
+        self._mode = mode
         self._number = -1
         self._checked_at = 0.0
         self._kept = b""
@@ -73,7 +77,8 @@ class LogFile:
     def _open(self) -> None:
         flags = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOCTTY
         flags |= os.O_NONBLOCK  # do not block on a FIFO without a reader
-        number = open_file(self._path, flags, MODE, follow=True)
+        mode = MODE if self._mode is None else self._mode
+        number = open_file(self._path, flags, mode, follow=True, exact=self._mode is not None)
         self.close()
         self._number = number
 

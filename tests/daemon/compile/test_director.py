@@ -386,6 +386,14 @@ def test_file_check() -> None:
     assert (third.retry, third.delay_loop, str(third)) == (0, 7.0, "FILE_CHECK /run/b")
 
 
+def test_as_keepalived_the_file_of_a_check_follows_the_umask() -> None:
+    text = "global_defs {\numask 027\n}\ntrack_file a {\nfile /run/a\ninit_file 7\n}\n"
+    text += server("real_server 198.51.100.1 80 {\nFILE_CHECK {\ntrack_file a\n}\n}")
+    config = load("a.conf", MemoryFiles({"a.conf": text})).config
+    spec = compile_director(msgspec.structs.replace(config, as_keepalived=True))
+    assert spec.virtual_servers[0].real_servers[0].checks[0].file.mode == 0o640
+
+
 def test_scripts_run_as_their_own_user_or_as_the_script_user() -> None:
     (one,) = compiled(
         "global_defs {\nscript_user nobody nogroup\n}\n"

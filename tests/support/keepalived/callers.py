@@ -389,6 +389,37 @@ def umask_of_dumps():
         assert path.stat().st_mode & 0o777 == 0o644, path
 
 
+def _modes(*paths):
+    return [Path(path).stat().st_mode & 0o777 for path in paths]
+
+
+def _modes_of_new_files(option, line, fifo, others):
+    os.umask(0o077)
+    text = f"global_defs {{\n {line}\n vrrp_notify_fifo /run/fifo\n}}\nuse_pid_dir\n"
+    text += "track_file mark {\n file /run/mark\n init_file 0\n}\n"
+    process = start(f"-n {option}", text + conf(inside="track_file {\n mark\n }"))
+    process.send_signal(signal.SIGUSR2)
+    until(lambda: text_of("/tmp/keepalived.stats"))
+    assert _modes("/run/fifo", "/run/mark", "/tmp/keepalived.stats") == [fifo, others, others]
+    assert _modes("/run/keepalived", "/run/keepalived/keepalived.pid") == [0o755, 0o644]
+    sh(f"umask 0; {PROGRAM} --config-test=/tmp/report")
+    assert _modes("/tmp/report") == [0o600]
+
+
+SHARED.update(
+    default_umask=partial(_modes_of_new_files, "", "", 0o600, 0o600),
+    umask_of_the_file=partial(_modes_of_new_files, "", "umask 002", 0o644, 0o664),
+    umask_of_the_option=partial(_modes_of_new_files, "-u 027", "umask 0", 0o640, 0o640),
+)
+
+
+@own
+def umask_of_the_log_file():
+    """Debian builds keepalived without this option."""
+    start("-n --log-file=/tmp/log", "global_defs {\n umask IWOTH\n}\n" + conf())
+    assert _modes("/tmp/log") == [0o664]
+
+
 @shared
 def without_root():
     FILE.write_text(conf())

@@ -32,7 +32,9 @@ class FileProber:
         files = {spec.file.path: spec.file for spec in specs if spec.file is not None}
         self._tracks.replace(
             [
-                TrackedFile(path, path, initial=file.initial, overwrite=file.overwrite)
+                TrackedFile(
+                    path, path, initial=file.initial, overwrite=file.overwrite, mode=file.mode
+                )
                 for path, file in files.items()
             ]
         )
