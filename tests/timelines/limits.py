@@ -16,10 +16,11 @@ FAST_OWNER: Final = (
 OWNER_GROUP: Final = "a sync group with priority 255 starts, and tracks no script"
 MEMBER_FAULT: Final = "the first result of a script that one member of a sync group tracks is bad"
 LONG_CHECK: Final = "a tracked script runs for longer than its `interval`, within its `timeout`"
+NO_RESULT: Final = "a tracker with a weight has no result yet"
 PRIORITY_LINE: Final = "a reload, with `notify_priority_changes`"
 LIMITS: Final = (
     IN_ORDER, READER_RESTART, FAST_START, FAST_OWNER, OWNER_GROUP, MEMBER_FAULT, LONG_CHECK,
-    PRIORITY_LINE,
+    NO_RESULT, PRIORITY_LINE,
 )  # fmt: skip
 
 
@@ -54,6 +55,11 @@ def limit_of(story: Story, step: Step, own: list[Event], difference: Difference)
         and event.subject == "two"
         and "fault" in event.text.lower(),
         LONG_CHECK: kind == LATE and before.is_check and excess <= _skipped_seconds(story, step),
+        NO_RESULT: is_start
+        and kind == LATE
+        and file.tracks
+        and story.check.weight
+        and excess <= story.check.seconds(step.outcome, first=True),
         PRIORITY_LINE: step.action == "reload"
         and kind in {EXTRA, MISSING}
         and "_PRIORITY " in event.text,

@@ -7,6 +7,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from pathlib import Path
 from typing import Final
@@ -21,6 +22,8 @@ from timelines.timeline import CHECK, SIGNAL, Event, Timeline
 QUIET_SECONDS: Final = 1.0
 """A step ends this long after its timers and after its last event."""
 POLL_INTERVAL: Final = 0.05
+STARTS: Final = threading.Semaphore(len(os.sched_getaffinity(0)))
+"""A start needs a processor for a while. Many at once would delay the scripts of all stories."""
 NOTIFY: Final = 'record "${*:2}"; sleep "$1"; record end'
 TRACKED: Final = """
 read -r seconds status outcome </run/outcome
@@ -171,8 +174,9 @@ class Pair:
 
     def play_step(self, step: Step) -> tuple[float, list[Event]]:
         """Do *step* and wait until it has no more effects. Return its begin and its causes."""
-        began = time.time()
-        causes = self.act(step)
+        with STARTS if step.action == "start" else contextlib.nullcontext():
+            began = time.time()
+            causes = self.act(step)
         # The timers of a stop run while the daemon ends
         due = (began if step.action == "stop" else time.time()) + step.seconds
 

@@ -197,7 +197,10 @@ class _Plot:
         seconds, file = self.story.election_seconds, self.files[name]
         detail = f"state {file.state or 'not set'}, priority {file.priority}"
         if file.tracks:
-            self.outcomes[name] = outcome = self.rng.choice([*OUTCOMES, *["passes"] * 6])
+            outcome = self.rng.choice([*OUTCOMES, *["passes"] * 6])
+            if self.is_weighted(name) and outcome == "hangs" and self.story.check.timeout > 1:
+                outcome = "fails slowly"  # the timeout would race with the master-down timer
+            self.outcomes[name] = outcome
             seconds += self.story.check.seconds(outcome, first=True)
             detail += f", the check {outcome}"
         self.running.add(name)

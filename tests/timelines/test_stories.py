@@ -11,9 +11,7 @@ from timelines.stories import make_story
 pytestmark = [
     pytest.mark.root,
     pytest.mark.skipif(not keepalived_version(), reason="keepalived is not installed"),
-    pytest.mark.skipif(
-        keepalived_version() > (2, 2, 7), reason="a newer version of keepalived has other timelines"
-    ),
+    pytest.mark.skipif(keepalived_version() > (2, 2, 7), reason="needs keepalived 2.2.7"),
 ]
 
 SEEDS = {
