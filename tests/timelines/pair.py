@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import signal
 import subprocess
 import sys
@@ -44,8 +43,8 @@ SCRIPTS: Final = {"notify": NOTIFY, "check": TRACKED, "reader": READER}
 HEAD: Final = """#!/bin/bash
 record() {{ echo "${{EPOCHREALTIME/,/.}} {machine} $$ $1" >>/run/events; }}
 """
-STARTED: Final = re.compile(r"Entering \w+ STATE")
-RELOADED: Final = re.compile(r"Reloading")
+STARTED: Final = "Startup complete"
+RELOADED: Final = "Reloading"
 
 
 class PlayError(Exception):
@@ -141,8 +140,8 @@ class Pair:
         machine, began = self.machines[step.machine], time.time()
         logged = machine.log.stat().st_size
 
-        def has_logged(pattern: re.Pattern) -> bool:
-            return bool(pattern.search(machine.log.read_bytes()[logged:].decode(errors="replace")))
+        def has_logged(words: str) -> bool:
+            return words.encode() in machine.log.read_bytes()[logged:]
 
         def first_check() -> list[Event]:
             name = (step.machine, f"{CHECK} {step.outcome}")
@@ -154,8 +153,8 @@ class Pair:
         if step.action == "start":
             (machine.folder / "stopping").unlink(missing_ok=True)
             machine.start(self.program)
+            self.wait(lambda: has_logged(STARTED), f"no end of the {step}")
             if not step.file.tracks:
-                self.wait(lambda: has_logged(STARTED), f"no state after the {step}")
                 return []
         if step.action in {"start", "check"}:
             self.wait(first_check, f"no check after the {step}")
