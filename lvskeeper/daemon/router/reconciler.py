@@ -25,6 +25,7 @@ from lvskeeper.daemon.router.reports.effect_log import EffectLog
 from lvskeeper.daemon.router.reports.notifications import Notifications
 from lvskeeper.daemon.router.scheduling import Scheduling
 from lvskeeper.daemon.router.tracking.bfd_sessions import BfdSessions
+from lvskeeper.daemon.router.tracking.script_hosts import ScriptHosts
 from lvskeeper.daemon.router.tracking.service_tracking import ServiceTracking
 from lvskeeper.daemon.router.tracking.trackers import Trackers
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
@@ -39,12 +40,14 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         ClaimListener(shared),
         PeerQuestions(shared),
     )
+    trackers = Trackers(shared)
     return (
         Scheduling(shared),
         EffectLog(shared),  # an effect is logged before its consequences
         FullConntrackTable(shared),  # it measures before the inquiry answers
         IpvsProcessWatch(shared),
-        Trackers(shared),
+        ScriptHosts(shared, trackers),  # no script's result may come before the first transition
+        trackers,
         PacketHold(shared),  # the hold begins before the addresses are there
         AddressMoves(shared, interfaces, claims),  # it sets which addresses the monitor installs
         interfaces,

@@ -80,6 +80,10 @@ class TrackedScripts:
         self._turns: dict[str, _Track] = {}
         """Scripts that wait for a free slot, oldest first."""
 
+    def start_host(self) -> None:
+        """Start the script host; no script runs yet."""
+        self._host.start()
+
     async def replace(self, scripts: Sequence[TrackedScript]) -> None:
         """Track *scripts*: start new and changed ones, stop removed ones, keep the others.
 

@@ -28,6 +28,10 @@ class Tracking:
         self._files: Final = TrackedFiles(on_status, on_news)
         self._processes: Final = TrackedProcesses(on_status, on_news)
 
+    def start_host(self) -> None:
+        """Start the host of the scripts before :meth:`replace` needs it."""
+        self._scripts.start_host()
+
     async def replace(
         self,
         scripts: Sequence[TrackedScript],

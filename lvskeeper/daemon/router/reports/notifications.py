@@ -19,15 +19,6 @@ if TYPE_CHECKING:
 
 SCRIPT_TIMEOUT: Final = 2.0
 """Seconds that notify scripts get to finish at a stop."""
-HOST_TIMEOUT: Final = 3.0
-"""Seconds that the start waits for the script host. It needs about 0.1 s, and more at a boot."""
-
-
-def _runs_scripts(spec: RouterSpec) -> bool:
-    notifies = [config.notifies for config in spec.instances]
-    notifies += [group.notifies for group in spec.groups]
-    has_script = any(unit.master or unit.backup or unit.fault or unit.any for unit in notifies)
-    return has_script or any(fifo.reader for fifo in spec.fifos)
 
 
 def _can_start(unit: Sequence[Instance]) -> bool:
@@ -42,7 +33,6 @@ class Notifications(Component):
     def __init__(self, shared: Shared) -> None:
         super().__init__(shared)
         self._notifier: Final = VrrpNotifier(shared.emit, shared.send, shared.scripts)
-        self._scripts: Final = shared.scripts
         self._is_stopping = False
         self._delayed: Final[dict[InstanceKey | str, TimerHandle]] = {}
         """The notifications of BACKUP that wait, by instance or by the name of a sync group."""
@@ -50,12 +40,6 @@ class Notifications(Component):
         """The first notifications of members, until the others have their tracking results."""
         self._changed: Final[set[InstanceKey | str]] = set()
         """The instances and sync groups that had a transition since the last reload began."""
-
-    @override
-    async def prepare(self, spec: RouterSpec) -> None:
-        # A script that waits for the host would lose its head start over the next transition.
-        if not self._instances.runtimes and _runs_scripts(spec):
-            await self._scripts.wait_for_host(HOST_TIMEOUT)
 
     @override
     def before_instances(self, spec: RouterSpec) -> None:

@@ -27,6 +27,10 @@ class Trackers(Component):
         super().__init__(shared)
         self._tracking: Final = Tracking(self._driver.on_status, self._on_news)
 
+    def start_host(self) -> None:
+        """Start the script host before :meth:`prepare` needs it."""
+        self._tracking.start_host()
+
     @override
     async def prepare(self, spec: RouterSpec) -> None:
         await self._tracking.replace(spec.scripts, spec.files, spec.processes)
