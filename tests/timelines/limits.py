@@ -16,11 +16,12 @@ FAST_OWNER: Final = (
 OWNER_GROUP: Final = "a sync group with priority 255 starts, and tracks no script"
 MEMBER_FAULT: Final = "the first result of a script that one member of a sync group tracks is bad"
 LONG_CHECK: Final = "a tracked script runs for longer than its `interval`, within its `timeout`"
+LAST_ADVERT: Final = "priority 255 takes over from a master at once"
 NO_RESULT: Final = "a tracker with a weight has no result yet"
 PRIORITY_LINE: Final = "a reload, with `notify_priority_changes`"
 LIMITS: Final = (
     IN_ORDER, READER_RESTART, FAST_START, FAST_OWNER, OWNER_GROUP, MEMBER_FAULT, LONG_CHECK,
-    NO_RESULT, PRIORITY_LINE,
+    LAST_ADVERT, NO_RESULT, PRIORITY_LINE,
 )  # fmt: skip
 
 
@@ -55,6 +56,7 @@ def limit_of(story: Story, step: Step, own: list[Event], difference: Difference)
         and event.subject == "two"
         and "fault" in event.text.lower(),
         LONG_CHECK: kind == LATE and before.is_check and excess <= _skipped_seconds(story, step),
+        LAST_ADVERT: is_owner and is_here and kind == EXTRA and "RX_LOWER_PRI" in event.text,
         NO_RESULT: is_start
         and kind == LATE
         and file.tracks
