@@ -33,6 +33,7 @@ from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.daemon.specs.director import DirectorSpec, LocalAddressSpec, TunnelSpec
+from lvskeeper.kernel.system.config_files import local_surroundings
 from lvskeeper.units import NO_ADDRESS
 from lvskeeper.units import parse_address as addr
 
@@ -389,8 +390,8 @@ def test_file_check() -> None:
 def test_as_keepalived_the_file_of_a_check_follows_the_umask() -> None:
     text = "global_defs {\numask 027\n}\ntrack_file a {\nfile /run/a\ninit_file 7\n}\n"
     text += server("real_server 198.51.100.1 80 {\nFILE_CHECK {\ntrack_file a\n}\n}")
-    config = load("a.conf", MemoryFiles({"a.conf": text})).config
-    spec = compile_director(msgspec.structs.replace(config, as_keepalived=True))
+    surroundings = local_surroundings(None, as_keepalived=True)
+    spec = compile_director(load("a.conf", MemoryFiles({"a.conf": text}), surroundings).config)
     assert spec.virtual_servers[0].real_servers[0].checks[0].file.mode == 0o640
 
 
