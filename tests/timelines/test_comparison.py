@@ -26,6 +26,13 @@ def test_noise_and_the_order_of_close_scripts_are_no_difference():
     assert found(reference, {SIGNAL: 0, "a one notify": 0.1, STOP: 0.15, MASTER: 0.8}) == []
 
 
+def test_a_slow_burst_of_scripts_is_no_head_start():
+    slow = {f"a {name} notify_stop": number / 10 for number, name in enumerate("uvwxy")}
+    quick = {name: 0.04 - time / 10 for name, time in slow.items()}
+    assert found(slow | {MASTER: 1.2}, quick | {MASTER: 0.8}) == []
+    assert found(slow | {MASTER: 1.2}, quick | {MASTER: 0.4}) != []
+
+
 def test_scripts_of_two_machines_in_the_wrong_order():
     assert found(STOPPING, {SIGNAL: 0, MASTER: 0.3, STOP: 0.31}) == [
         "order: `b: one notify_master` comes before `a: one notify_stop`"

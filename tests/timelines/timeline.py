@@ -10,6 +10,8 @@ EARLY_TOLERANCE: Final = 0.2
 """Seconds by which a head start may be shorter. Events that are closer have no fixed order."""
 EARLY_SHARE: Final = 0.1
 """It may also be shorter by this share: on a busy machine, keepalived's long waits grow."""
+BURST_PAUSE: Final = 0.15
+"""Seconds. keepalived's events belong together while no pause between them is longer."""
 LATE_TOLERANCE: Final = 0.5
 """Seconds by which an event may come later, counted from the first event of its step."""
 SIGNAL: Final = "signal"
@@ -118,9 +120,25 @@ def _slack(gap: float, phase: float) -> float:
     return phase if gap > phase else 0.0
 
 
+def _bursts(events: list[Event]) -> dict[Event, list[Event]]:
+    """Return for each event those that came with it.
+
+    On a busy machine, keepalived needs tenths of a second to start the scripts of a sync group.
+    That is no head start, so a head start is the pause between two bursts.
+    """
+    bursts, burst = {}, []
+    for event in events:
+        if burst and event.time - burst[-1].time > BURST_PAUSE:
+            burst = []
+        burst.append(event)
+        bursts[event] = burst
+    return bursts
+
+
 def _head_starts(pairs: list[tuple[Event, Event]], phase: float) -> Iterator[Difference]:
+    bursts = _bursts([model for model, _ in pairs])
     for (first, before), (second, event) in combinations(pairs, 2):
-        gap, own_gap = second.time - first.time, event.time - before.time
+        gap, own_gap = bursts[second][0].time - bursts[first][-1].time, event.time - before.time
         excess = gap * (1 - EARLY_SHARE) - own_gap - EARLY_TOLERANCE - _slack(gap, phase)
         if own_gap < 0 and (gap > EARLY_TOLERANCE or _have_fixed_order(first, second)):
             yield Difference(ORDER, event, before, gap, excess)
