@@ -37,6 +37,9 @@ def main() -> int:
     seeds = range(options.first, (options.first if options.last is None else options.last) + 1)
     different, accepted, replayed = [], Counter(), 0
     netns.remove_leftovers()
+    # The server would import these only when it is idle, which it never is here
+    for name in (*warm_server.LOADED_WHEN_IDLE, "cli.as_keepalived.main"):
+        warm_server._load(name)
     with warm_server.serving():
         pool = ThreadPoolExecutor(options.at_once)
         futures = [pool.submit(judge, make_story(seed), options.plays) for seed in seeds]
