@@ -1,5 +1,7 @@
 """The accepted differences. docs/keepalived.md has a row for each, in these words."""
 
+from itertools import takewhile
+from math import inf
 from typing import Final
 
 from lvskeeper.daemon.notify.fifo_reader import EXIT_TIMEOUT
@@ -55,7 +57,9 @@ def limit_of(story: Story, step: Step, own: list[Event], difference: Difference)
         and is_here
         and event.subject == "two"
         and "fault" in event.text.lower(),
-        LONG_CHECK: kind == LATE and before.is_check and excess <= _skipped_seconds(story, step),
+        LONG_CHECK: before
+        and before.is_check
+        and excess <= (_skipped_seconds if kind == LATE else _overlap_seconds)(story, step),
         LAST_ADVERT: is_owner and is_here and kind == EXTRA and "RX_LOWER_PRI" in event.text,
         NO_RESULT: is_start
         and kind == LATE
@@ -89,6 +93,16 @@ def _is_owners_start(state: str, difference: Difference) -> bool:
     if state == "MASTER":
         return kind == EXTRA and difference.event.subject == "both" and "master" in text
     return not state and (kind in {EARLY, ORDER} or (kind == MISSING and "backup" in text))
+
+
+def _overlap_seconds(story: Story, step: Step) -> float:
+    """Return for how long keepalived still gets results of runs that began before *step*."""
+    if step.action != "check":
+        return -inf
+    earlier = takewhile(lambda other: other is not step, story.steps)
+    outcome = [other.outcome for other in earlier if other.machine == step.machine][-1]
+    seconds = min(OUTCOMES[outcome][0], story.check.timeout)
+    return seconds if seconds > story.check.interval else -inf
 
 
 def _skipped_seconds(story: Story, step: Step) -> float:
