@@ -246,7 +246,7 @@ class LinkWatch:
                 situation = Situation(
                     self.links_of(unit.links),
                     self._signs,
-                    self.rivals(min(unit.members, key=self._numbers.__getitem__), now),
+                    self.rivals(unit.members[0], now),
                     master,
                     mute=any(key in mute for key in unit.members),
                     only_copies=not lacking.isdisjoint(unit.members),
@@ -322,11 +322,18 @@ class LinkWatch:
         return not self._numbers[key].has_reports
 
     def rivals(self, key: InstanceKey, now: float) -> list[Rival]:
-        """Return the peers that have the instance *key*."""
-        if not (numbers := self._numbers[key]).has_reports:
+        """Return the peers that have the instance *key*, or another member of its sync group.
+
+        While the files differ in one member, the copies of the others still hold the group back.
+        """
+        if not self._numbers[key].has_reports:
             return []
-        found = ((peer, peer.report(numbers, now)) for peer in self.peers.alive(now))
-        return [Rival(peer, reported) for peer, reported in found if reported]
+        members, rivals = (key, *self.evidence[key].unit.members), []
+        for peer in self.peers.alive(now):
+            reports = (peer.report(self._numbers[member], now) for member in members)
+            if reported := next(filter(None, reports), None):
+                rivals.append(Rival(peer, reported))
+        return rivals
 
     def conditions(
         self, key: InstanceKey, answers: Mapping[Address, Condition], now: float

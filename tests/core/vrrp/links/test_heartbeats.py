@@ -21,8 +21,10 @@ MAX_PAYLOAD = 1280 - 40 - 8
 
 
 class Director:
-    def __init__(self, node, session, specs=(SPEC,)):
+    def __init__(self, node, session, specs=(SPEC,), *, grouped=False):
         units = tuple(Unit((spec.key,), (spec.key.interface or "eth1", "eth1")) for spec in specs)
+        if grouped:
+            units = (Unit(tuple(spec.key for spec in specs), units[0].links),)
         others = dict.fromkeys({1, 2, 3} - {node}, "")
         self.watch = LinkWatch(WatchSpec(node, others, units, Timing.of(specs)), specs, session)
         self.watch.follow({name: True for unit in units for name in unit.links}, 0.0)
@@ -91,6 +93,16 @@ def test_heartbeats_say_nothing_of_instances_that_differ_only_in_their_link(
     exchange(first, second, 1.0)
     sent = first.election.on_sent([(spec.key, 100, SOURCE) for spec in specs], 2.0)
     assert second.receive(sent, 2.0) == second.watch.rivals(KEY, 2.0) == []
+
+
+@pytest.mark.parametrize("changed", [0, 1])
+def test_a_group_keeps_its_peer_while_the_files_differ_in_one_member(changed):
+    specs = [SPEC, replace(with_addresses("2001:db8::5"), key=KEY._replace(vrid=2))]
+    others = [*specs]
+    others[changed] = replace(specs[changed], addresses=(parse_address("2001:db8::6"),))
+    first, second = Director(1, 11, specs, grouped=True), Director(2, 21, others, grouped=True)
+    exchange(first, second, 1.0)
+    assert [len(it.watch.rivals(s.key, 2.0)) for it in (first, second) for s in specs] == [1] * 4
 
 
 def test_a_heartbeat_proves_nothing_on_another_link():
