@@ -283,7 +283,7 @@ class InterfaceMonitor(Component):
         )
 
     def _warn_peers(self, now: float) -> None:
-        """Send priority 0 for masters that wait for a source address, and an advert when it is back.
+        """Send priority 0 for masters without a source address, and an advert when it is back.
 
         `ifdown` takes the link down right after the addresses. A renewed lease is back within the
         peers' skew time, except with `fast_failover`, where BFD notices `ifdown` anyway.
