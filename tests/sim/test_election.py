@@ -164,6 +164,11 @@ def test_a_stop_resigns_for_a_whole_group_although_one_member_gets_no_answer():
     assert play(setup, "deaf_back@a stop@a").outage < 1
 
 
+def test_a_third_director_without_its_link_does_not_stop_the_test_over_ip():
+    setup = Setup((150, 130, 110), watch=True)
+    assert verdict(setup, "no_carrier@b switch_drops_ip@a") == []
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])

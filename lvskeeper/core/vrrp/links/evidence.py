@@ -133,7 +133,8 @@ class Evidence:
         details = [rival.reported.detail for rival in rivals if rival.reported.detail]
         # If a link of the clients loses frames too, its own test decides.
         is_cut = any(
-            link.name in spec.serving and link.echoed > -inf and not link.is_shared for link in ways
+            link.name in spec.serving and link.echoed > -inf and not link.reaches_peer
+            for link in ways
         )
         applies = bool(rivals) and (situation.mute or not is_cut)
         self.doubts = applies and (situation.mute or situation.only_copies)

@@ -75,6 +75,8 @@ class Link:
         """Whether the gateway has ever answered a probe; ``None`` until it has had the time."""
         self.is_shared = False
         """Whether there are peers, and all echo the heartbeats here."""
+        self.reaches_peer = False
+        """Whether at least one peer does."""
         self._probes = 0
         self._probed = -inf
         self._responder: tuple[bytes, ...] = ()
@@ -177,6 +179,7 @@ class Link:
         *timeout* seconds, and a test fails with *probes* unanswered probes.
         """
         self.is_shared = self.up and echoed is not None and now - echoed <= timeout
+        self.reaches_peer = self.is_shared or (self.up and now - self.echoed <= timeout)
         if self.is_shared and echoed is not None:
             self.gateway.on_proof(echoed)
             return self._try_gateway(now)
