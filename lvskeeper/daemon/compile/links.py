@@ -43,13 +43,19 @@ def units_of(router: RouterSpec) -> Iterator[Unit]:
         )
         for config in router.instances
     }
+    with_virtual_mac = {
+        config.spec.key
+        for config in router.instances
+        if config.vmac and config.vmac.mac and not config.vmac.xmit_base
+    }
     groups = [(group.spec.members, _tracked(group.spec.tracks)) for group in router.groups]
     grouped = {key for members, _ in groups for key in members}
     groups += (((key,), []) for key in links if key not in grouped)
     for members, tracked in groups:
         names = (*(name for key in members for name in links[key]), *tracked)
         if members:
-            yield Unit(members, tuple(dict.fromkeys(filter(None, names))))
+            needed = tuple(dict.fromkeys(filter(None, names)))
+            yield Unit(members, needed, not with_virtual_mac.isdisjoint(members))
 
 
 def _tracked(tracks: tuple[Track, ...]) -> list[str]:

@@ -15,11 +15,10 @@ from lvskeeper.core.vrrp.links.comparison import Comparison, Rival, reach_of
 from lvskeeper.core.vrrp.links.ip_test import IpSigns, IpTest
 from lvskeeper.core.vrrp.links.link import Link
 from lvskeeper.core.vrrp.links.spec import Unit, WatchSpec
+from lvskeeper.core.vrrp.links.virtual_mac import IDLE_TIMEOUT, VirtualMacTest
 from lvskeeper.core.vrrp.order import Condition, Proof, Reach
 from lvskeeper.units import Address
 
-IDLE_TIMEOUT: Final = 10.0
-"""Seconds for which a served client is evidence."""
 REPAIRED: Final = "a link has failed a short time ago, and may flap"
 
 
@@ -45,6 +44,7 @@ class Situation(NamedTuple):
     mute: bool
     """Whether the kernel refuses to send their adverts."""
     only_copies: bool
+    master_down: float
 
 
 @final
@@ -55,6 +55,7 @@ class Evidence:
         self.unit: Final = unit
         self.comparison: Final = Comparison()
         self.ip_test: IpTest | None = None
+        self._mac_test: Final = VirtualMacTest()
         self.findings = Findings()
         self.vouches = True
         self.doubts = self.has_adverts = self.is_master = False
@@ -68,7 +69,7 @@ class Evidence:
     def is_idle(self, now: float) -> bool:
         """Return whether it has nothing to say, as long as all links are whole and shared."""
         is_plain = self.vouches and self.ip_test is None and self.findings == Findings()
-        return is_plain and self.comparison.is_idle(now)
+        return is_plain and not self._mac_test.is_running and self.comparison.is_idle(now)
 
     def copies(self, *, mute: bool) -> bool:
         """Return whether to copy an advert; a refused advert needs a test first."""
@@ -99,8 +100,10 @@ class Evidence:
         self.is_master = situation.master
         self.tapped = [link.name for link in self.tested_links if test and test.needs_traffic]
         ahead = [self.comparison.is_ahead_of(rival.peer.node, proof) for rival in able]
+        passes_mac = not self.unit.has_virtual_mac or self._test_virtual_mac(ways, situation, now)
         if rivals:  # to lose the peers is no evidence
-            self.vouches = (bool(ways) and proof > Proof.NONE) or (any(ahead) and all(ahead))
+            can_serve = bool(ways) and proof > Proof.NONE and passes_mac
+            self.vouches = can_serve or (any(ahead) and all(ahead))
         for link, rival in product(ways, able):
             if not self._is_split(link, rival):
                 continue
@@ -146,6 +149,15 @@ class Evidence:
             self.tested_links = [link for link in ways if link in serving] or serving or ways
         else:
             self.ip_test, self.tested_links = None, ()
+
+    def _test_virtual_mac(self, ways: Sequence[Link], situation: Situation, now: float) -> bool:
+        test = self._mac_test
+        test.follow(situation.rivals if situation.master else (), situation.master_down, now)
+        if test.is_running:
+            self.tapped += (link.name for link in ways)
+        return test.passes(
+            max((situation.signs[link.name].served for link in ways), default=-inf), now
+        )
 
     def _is_split(self, link: Link, rival: Rival) -> bool:
         """Return whether *link* no longer reaches all peers, and no test shows whose end works."""

@@ -7,7 +7,9 @@ from msgspec import Struct
 
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.units import Address
 
+ANY_FAMILY: Final = 0
 MIN_INTERVAL: Final = 0.05
 MAX_INTERVAL: Final = 0.25
 """Seconds between two heartbeats; between these limits, a quarter of the advert interval."""
@@ -25,6 +27,19 @@ class Unit(NamedTuple):
 
     members: tuple[InstanceKey, ...]
     links: tuple[str, ...]
+    has_virtual_mac: bool = False
+    """Whether its adverts leave with a virtual MAC address."""
+
+    @property
+    def family(self) -> int:
+        """The IP version of its adverts; :data:`ANY_FAMILY` if it has both."""
+        families = {key.family for key in self.members}
+        return families.pop() if len(families) == 1 else ANY_FAMILY
+
+
+def family_of(address: Address) -> int:
+    """Return the IP version of *address*."""
+    return 4 if len(address) == 4 else 6
 
 
 @final

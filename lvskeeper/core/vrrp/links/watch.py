@@ -19,7 +19,7 @@ from lvskeeper.core.vrrp.links.link import Link
 from lvskeeper.core.vrrp.links.numbers import numbers_of
 from lvskeeper.core.vrrp.links.peers import Peer, Peers
 from lvskeeper.core.vrrp.links.sender import OTHER_WAYS, Send, Sender
-from lvskeeper.core.vrrp.links.spec import MISSED, Unit, WatchSpec
+from lvskeeper.core.vrrp.links.spec import ANY_FAMILY, MISSED, Unit, WatchSpec, family_of
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Apply, Router
@@ -78,7 +78,10 @@ class LinkWatch:
         """The links on which the traffic of the virtual addresses must be watched."""
         self._session: Final = session
         self._sender: Final = Sender(session, self.peers)
-        self._signs: Final[defaultdict[str, IpSigns]] = defaultdict(IpSigns)
+        self._signs: Final = {
+            family: defaultdict[str, IpSigns](IpSigns) for family in (4, 6, ANY_FAMILY)
+        }
+        """By IP version and link. A firewall may close one version, so the other proves nothing."""
         self._adverts: Final[dict[InstanceKey, tuple[int, bytes]]] = {}
         """The priority and the source of the last advert of each instance."""
         self._repairs: dict[str, float] = {}
@@ -114,30 +117,37 @@ class LinkWatch:
 
     def on_ping_answer(self, name: str, neighbour: Address, now: float) -> None:
         """Note an answer to a ping."""
-        signs = self._signs[name]
-        signs.answered, signs.responder = now, signs.responder or (neighbour,)
+        for signs in self._signs_of(name, family_of(neighbour)):
+            signs.answered, signs.responder = now, signs.responder or (neighbour,)
+
+    def _signs_of(self, name: str, family: int) -> tuple[IpSigns, IpSigns]:
+        return self._signs[family][name], self._signs[ANY_FAMILY][name]
 
     def on_peer_answer(self, key: InstanceKey, now: float) -> None:
         """Note a peer's answer to a question of the instance *key*."""
         if (found := self.evidence.get(key)) is not None and found.ip_test is not None:
             found.ip_test.on_peer_answer(key.interface, now)
 
-    def on_traffic(self, name: str, now: float, *, arrived: bool, left: bool) -> None:
+    def on_traffic(self, name: str, family: int, now: float, *, arrived: bool, left: bool) -> None:
         """Note whether packets of virtual addresses have arrived and left on the link *name*."""
-        self._signs[name].on_traffic(now, arrived=arrived, left=left)
+        for signs in self._signs_of(name, family):
+            signs.on_traffic(now, arrived=arrived, left=left)
 
     def on_heartbeat(
-        self, name: str, heartbeat: Heartbeat, now: float, *, datagram: bool = False
+        self, name: str, heartbeat: Heartbeat, now: float, *, family: int | None = None
     ) -> list[Effect]:
-        """Handle a signed heartbeat that has arrived on the link *name*."""
+        """Handle a signed heartbeat that has arrived on the link *name*.
+
+        *family* is the IP version of a datagram; a frame has none.
+        """
         if heartbeat.node not in self.spec.names:
             return []
         link = self.links.get(name) if self._sender.is_for(name, heartbeat) else None
         way, echo = name if link else OTHER_WAYS, heartbeat.echoes.get(self._session)
         echo = echo if echo is not None and echo <= now else None
         peer = self.peers.on_heartbeat(way, heartbeat, echo, now)
-        if datagram and link is not None:
-            self._on_datagram(name, heartbeat, now)
+        if family is not None and link is not None:
+            self._on_datagram(name, family, heartbeat, now)
         if peer is None:
             return []
         peer.latest = heartbeat.latest.get(self._session, peer.latest)
@@ -165,14 +175,15 @@ class LinkWatch:
         is_weaker = own is not None and (copy.priority, copy.source) < own
         return is_weaker and self.evidence[key].is_master and not self.evidence[key].vouches
 
-    def _on_datagram(self, name: str, heartbeat: Heartbeat, now: float) -> None:
+    def _on_datagram(self, name: str, family: int, heartbeat: Heartbeat, now: float) -> None:
         """Note a heartbeat over UDP; as a frame, the same one has usually arrived before."""
         peer = self.peers.by_node.get(heartbeat.node)
         last = peer.arrivals.get(name) if peer and peer.session == heartbeat.session else None
         if peer is not None and last is not None and heartbeat.sent > last.sent - ANSWER_TIMEOUT:
             peer.datagrams[name] = last.received
             if self._session in heartbeat.datagrams and now - last.received < ANSWER_TIMEOUT:
-                self._signs[name].answered = now
+                for signs in self._signs_of(name, family):
+                    signs.answered = now
 
     def _key_of(self, peer: Peer, number: int, now: float) -> InstanceKey | None:
         if (key := self._keys.get(number)) is not None:
@@ -245,11 +256,12 @@ class LinkWatch:
                 master = router.instances[unit.members[0]].state is State.MASTER
                 situation = Situation(
                     self.links_of(unit.links),
-                    self._signs,
+                    self._signs[unit.family],
                     self.rivals(unit.members[0], now),
                     master,
                     mute=any(key in mute for key in unit.members),
                     only_copies=not lacking.isdisjoint(unit.members),
+                    master_down=max(router.instances[key].master_down for key in unit.members),
                 )
                 effects += self._decide(evidence, router, situation, now)
         return effects
@@ -294,8 +306,12 @@ class LinkWatch:
         for link in evidence.tested_links:
             # Where no heartbeat has ever passed, the gateway may be this machine's hypervisor.
             unusable = link.gateways if link.echoed == -inf else ()
-            targets = tuple(address for address in link.neighbours if address not in unusable)
-            if neighbours := self._signs[link.name].ping(targets, now):
+            targets = tuple(
+                address
+                for address in link.neighbours
+                if address not in unusable and unit.family in {ANY_FAMILY, family_of(address)}
+            )
+            if neighbours := situation.signs[link.name].ping(targets, now):
                 yield Ping(link.name, neighbours)
         self.tapped.update(evidence.tapped if situation.master else ())
         for rival in (rival for rival in rivals if not rival.vouches):

@@ -43,7 +43,7 @@ class Heartbeats:
         """When a peer last sent a heartbeat that was not signed with the token."""
         self._token = b""
         self._timer: asyncio.TimerHandle | None = None
-        self._deferred: list[tuple[wire.Heartbeat, str, bool]] = []
+        self._deferred: list[tuple[wire.Heartbeat, str, int | None]] = []
         self._sent: list[tuple[InstanceKey, int, Address]] = []
 
     def configure(self, spec: RouterSpec) -> None:
@@ -133,8 +133,8 @@ class Heartbeats:
                 watch.on_answer(device, neighbour, now)
             for device, neighbour in self._transport.ping_answers():
                 watch.on_ping_answer(device, neighbour, now)
-            for device, arrived, left in self._transport.traffic():
-                watch.on_traffic(device, now, arrived=arrived, left=left)
+            for device, family, arrived, left in self._transport.traffic():
+                watch.on_traffic(device, family, now, arrived=arrived, left=left)
             watch.follow(self._transport.link_states(), now)
             self._apply(self._election.on_beat(now))
             self._transport.tap(watch.tapped)
@@ -144,28 +144,28 @@ class Heartbeats:
         if sent:
             self._apply(self._election.on_sent(sent, self._loop.time()))
 
-    def _on_message(self, data: bytes, link: str, datagram: bool) -> None:
+    def _on_message(self, data: bytes, link: str, family: int | None) -> None:
         if (heartbeat := wire.decode(data, self._token) if self._token else None) is None:
             # Frames may come from any other pair on the link.
-            if datagram and data.startswith(wire.MAGIC):
+            if family and data.startswith(wire.MAGIC):
                 self.unsigned_at = self._loop.time()
         elif heartbeat.adverts or self._deferred:
             # The originals may wait in a socket that this turn of the loop has not read yet. Later
             # heartbeats wait too, because they would make this one count as a repetition.
             if not self._deferred:
                 self._loop.call_soon(self._take_deferred)
-            self._deferred.append((heartbeat, link, datagram))
+            self._deferred.append((heartbeat, link, family))
         else:
-            self._on_heartbeat(heartbeat, link, datagram)
+            self._on_heartbeat(heartbeat, link, family)
 
     def _take_deferred(self) -> None:
         deferred, self._deferred = self._deferred, []
         for arrival in deferred:
             self._on_heartbeat(*arrival)
 
-    def _on_heartbeat(self, heartbeat: wire.Heartbeat, link: str, datagram: bool) -> None:
+    def _on_heartbeat(self, heartbeat: wire.Heartbeat, link: str, family: int | None) -> None:
         if (watch := self.watch) is not None:
-            self._apply(watch.on_heartbeat(link, heartbeat, self._loop.time(), datagram=datagram))
+            self._apply(watch.on_heartbeat(link, heartbeat, self._loop.time(), family=family))
 
     def _apply(self, effects: Iterable[Effect | out.Effect]) -> None:
         for effect in effects:

@@ -3,11 +3,12 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator
-from itertools import chain, cycle, filterfalse, islice
+from itertools import chain, cycle, filterfalse, islice, product
 from typing import Final, final
 
 from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS, is_in_network
 from lvskeeper.core.vrrp.links.sender import OTHER_WAYS
+from lvskeeper.core.vrrp.links.spec import family_of
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -28,13 +29,15 @@ _FAR_AWAY: Final = tuple(map(parse_address, ("198.18.0.0", "2001:2::")))
 
 @final
 class Transport:
-    """Calls *on_message* with each message, its link, and whether it came as UDP.
+    """Calls *on_message* with each message, its link, and the IP version if it came as UDP.
 
     It sends nothing before :meth:`open`, and nothing on a port of a bridge or a bond: no answer
     would be delivered there, and a switch would learn the bond's MAC address on an unused port.
     """
 
-    def __init__(self, links: LinkTable, on_message: Callable[[bytes, str, bool], None]) -> None:
+    def __init__(
+        self, links: LinkTable, on_message: Callable[[bytes, str, int | None], None]
+    ) -> None:
         self._table: Final = links
         self._on_message: Final = on_message
         self._loop: Final = asyncio.get_running_loop()
@@ -42,13 +45,15 @@ class Transport:
         self._frames: FrameSocket | None = None
         self._prober: LinkProber | None = None
         self._pinger: Pinger | None = None
-        self._taps: dict[str, TrafficTap] = {}
+        self._taps: dict[tuple[str, int], TrafficTap] = {}
+        """By link and IP version."""
         self._datagrams: dict[int, DatagramSocket] = {}
         """By the length of their addresses."""
         self._port, self._own = 0, NO_ADDRESS
         self._watched: dict[str, None] = {}
         self._turns: Iterator[str] = iter(())
         self._virtual: frozenset[Address] = frozenset()
+        self._by_family: dict[int, set[Address]] = {}
         self._virtual_networks: dict[str, dict[tuple[Address, int], None]] = {}
         """By link. A single address names no network."""
         self._peers: dict[Address, str] = {}
@@ -67,6 +72,9 @@ class Transport:
         self._virtual = frozenset(
             held.address for item in spec.instances for held in item.addresses
         )
+        self._by_family = {}
+        for address in self._virtual:
+            self._by_family.setdefault(family_of(address), set()).add(address)
         self._virtual_networks = {}
         for item in spec.instances:
             for held in item.addresses:
@@ -114,9 +122,9 @@ class Transport:
             sock.close()
 
     def _close_taps(self, kept: Collection[str]) -> None:
-        for name, tap in [*self._taps.items()]:
+        for (name, family), tap in [*self._taps.items()]:
             if name not in kept or self._table.name(tap.index) != name:
-                self._taps.pop(name).close()
+                self._taps.pop((name, family)).close()
 
     def _usable(self, name: str) -> Link | None:
         link = self._table.link(name)
@@ -172,11 +180,11 @@ class Transport:
         for data, device in self._frames.drain() if self._frames else ():
             # A virtual device gets a copy of each broadcast on the interface below it.
             if device in self._watched or device in self._other_devices:
-                self._on_message(data, device, False)
+                self._on_message(data, device, None)
 
     def _read_datagrams(self, sock: DatagramSocket) -> None:
         for data, source in sock.drain():
-            self._on_message(data, self._peers.get(source, OTHER_WAYS), True)
+            self._on_message(data, self._peers.get(source, OTHER_WAYS), family_of(source))
 
     def probe(self, name: str, neighbours: Iterable[Address]) -> None:
         """Ask for the MAC addresses of *neighbours* on the link *name*."""
@@ -221,11 +229,11 @@ class Transport:
     def tap(self, names: Collection[str]) -> None:
         """Watch the traffic of the virtual addresses on exactly the links *names*."""
         self._close_taps(names)
-        for name in names:
-            if name not in self._taps and (link := self._usable(name)) is not None:
+        for name, (family, addresses) in product(names, self._by_family.items()):
+            if (name, family) not in self._taps and (link := self._usable(name)) is not None:
                 with contextlib.suppress(OSError):  # then there is no evidence
-                    self._taps[name] = TrafficTap(link, self._virtual)
+                    self._taps[name, family] = TrafficTap(link, addresses)
 
-    def traffic(self) -> Iterator[tuple[str, bool, bool]]:
-        """Yield the watched links, and whether packets have arrived and left since last time."""
-        return ((name, *tap.read()) for name, tap in self._taps.items())
+    def traffic(self) -> Iterator[tuple[str, int, bool, bool]]:
+        """Yield each watched link and IP version, and whether new packets have arrived and left."""
+        return ((name, family, *tap.read()) for (name, family), tap in self._taps.items())

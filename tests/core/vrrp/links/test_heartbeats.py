@@ -105,6 +105,19 @@ def test_a_group_keeps_its_peer_while_the_files_differ_in_one_member(changed):
     assert [len(it.watch.rivals(s.key, 2.0)) for it in (first, second) for s in specs] == [1] * 4
 
 
+@pytest.mark.parametrize(("gateway", "vouches"), [("2001:db8::1", True), ("192.0.2.1", False)])
+def test_only_an_answer_in_the_ip_version_of_the_instance_is_evidence(gateway, vouches):
+    first, second = Director(1, 11), Director(2, 21)
+    exchange(first, second, 1.0)
+    second.watch.on_advert(KEY, SOURCE, 100, 2.0)
+    for now in range(2, 9):
+        second.receive(first.copy(now), now)
+        for later in (now + turn / 4 for turn in range(4)):
+            first.watch.on_ping_answer("eth0", parse_address(gateway), later)
+            exchange(first, second, later, rounds=1)
+    assert first.watch.evidence[KEY].vouches is vouches
+
+
 def test_a_heartbeat_proves_nothing_on_another_link():
     first, second = Director(1, 11), Director(2, 21)
     exchange(first, second, 1.0)
