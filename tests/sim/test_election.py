@@ -194,6 +194,11 @@ def test_a_handover_with_a_script_ends_soon_if_no_peer_takes_over():
     assert (len(outcome.takeovers), outcome.outage <= 2) == (1, True)
 
 
+def test_a_third_director_without_its_link_does_not_stop_the_test_over_ip():
+    setup = Setup((150, 130, 110), watch=True)
+    assert verdict(setup, "no_carrier@b switch_drops_ip@a") == []
+
+
 def test_a_forced_handover_outlasts_a_restart():
     outcome = play(Setup(weight="-10"), "program_dies@b force@a restart@a")
     assert (outcome.before, outcome.takeovers) == (["b"], [])
