@@ -106,6 +106,8 @@ async def test_refusals_name_address_and_device_and_do_not_stop_the_rest() -> No
 
 async def test_interfaces_show_whether_they_are_up_and_have_a_carrier() -> None:
     run("ip link set back1 down")
+    # The kernel changes the state of the other end later, by up to a second.
+    await until(lambda: "state UP" not in run("ip link show back0"))
     links = (await read_network()).links
     assert [(links[name].up, links[name].running) for name in ("lo", "back0", "back1")] == [
         (True, True), (True, False), (False, False)
