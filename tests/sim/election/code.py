@@ -42,6 +42,7 @@ class Code:
     def __init__(self, own_modules):
         for name, path in (MODULES | own_modules).items():
             setattr(self, name, importlib.import_module(f"lvskeeper.{path}"))
+        self._is_release = own_modules is RELEASE_MODULES
         self._shell = [it for name, it in sys.modules.items() if "lvskeeper.daemon.router." in name]
         self.received = lru_cache(256)(self._received)
 
@@ -52,7 +53,11 @@ class Code:
 
     def adopt(self, spec):
         """Return *spec* as the router gets it from its supervisor."""
-        return msgspec.json.decode(msgspec.json.encode(spec), type=self.specs.RouterSpec)
+        fields = msgspec.json.decode(msgspec.json.encode(spec))
+        if self._is_release and fields["watch"]:
+            watch = fields["watch"]["spec"]
+            watch["units"] = [(members, links) for members, links, *_ in watch["units"]]
+        return msgspec.json.decode(msgspec.json.encode(fields), type=self.specs.RouterSpec)
 
     @contextlib.contextmanager
     def simulated(self):
