@@ -57,6 +57,10 @@ _MONITORED: Final = frozenset({
 
 ADDRESS_LOSS_DELAY: Final = 0.1
 """Seconds to wait for a lost address: DHCP clients remove it briefly when the lease changes."""
+MIN_SKEW_FOR_WARNING: Final = 2 * ADDRESS_LOSS_DELAY
+"""Seconds. With a shorter skew time, a warned peer could take over before the address is back."""
+SHORT_MASTER_DOWN: Final = 1.0
+"""Seconds. Peers that notice a dead master so soon need no warning."""
 
 
 @final
@@ -285,16 +289,22 @@ class InterfaceMonitor(Component):
     def _warn_peers(self, now: float) -> None:
         """Send priority 0 for masters without a source address, and an advert when it is back.
 
-        `ifdown` takes the link down right after the addresses. A renewed lease is back within the
-        peers' skew time, except with `fast_failover`, where BFD notices `ifdown` anyway.
+        `ifdown` takes the link down right after the addresses, and a renewed lease is back within
+        the peers' skew time. A weaker peer has a longer skew time than this master.
         """
         for runtime in [*self._instances.masters()]:
             key, is_lost = runtime.key, self._source(runtime.config) == NO_ADDRESS
-            if is_lost and key not in self._warned and runtime.config.spec.fast_failover is None:
+            machine = self._instances.machines[key]
+            if machine.spec.fast_failover or machine.master_down <= SHORT_MASTER_DOWN:
+                continue
+            if not is_lost:
+                if key in self._warned:
+                    self._survey_one(key, runtime, now)
+            elif machine.skew < MIN_SKEW_FOR_WARNING:
+                self._survey_one(key, runtime, now)  # FAULT at once, as in keepalived
+            elif key not in self._warned:
                 self._warned.add(key)
                 self._driver.warn_peers(key, may_fail=True)
-            elif not is_lost and key in self._warned:
-                self._survey_one(key, runtime, now)
 
     def _on_loss_timer(self) -> None:
         self._loss_timer = None

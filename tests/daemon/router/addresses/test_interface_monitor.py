@@ -204,11 +204,18 @@ async def test_an_upkeep_before_the_notification_of_a_take_over_announces_nothin
         assert not it.has_announcements_due()
 
 
+def slow_config(priority: int = 100) -> InstanceConfig:
+    """Return an instance whose peers would need more than a second to miss its adverts."""
+    quick = config()
+    spec = replace(quick.spec, interval=0.4, priority=priority)
+    return replace(quick, spec=spec, rules=Rules(3, 51, spec.interval, addresses=(VIP,)))
+
+
+@pytest.mark.parametrize(("one", "warnings"), [(config(), 0), (slow_config(), 3)])
 async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, one: InstanceConfig, warnings: int
 ) -> None:
     async with router(tmp_path, monkeypatch) as it:
-        one = config()
         it.begin(one)
         await until(lambda: it.instances.state(one.spec.key) is State.MASTER)
         own, before = f"192.0.2.1/24 dev {DEVICE}", len(it.changes)
@@ -218,22 +225,24 @@ async def test_an_address_that_a_dhcp_client_renews_moves_nothing(
             it.host.ip(f"address add {own}")
             await asyncio.sleep(2 * ADDRESS_LOSS_DELAY)
         assert it.changes[before:] == []
-        assert it.instances.runtimes[one.spec.key].counters.zero_sent == 3
+        assert it.instances.runtimes[one.spec.key].counters.zero_sent == warnings
         it.host.ip(f"address delete {own}")
         await until(lambda: it.instances.state(one.spec.key) is State.FAULT)
 
 
-async def test_a_master_warns_its_peers_before_ifdown_takes_the_link(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize(("priority", "state"), [(100, State.MASTER), (250, State.FAULT)])
+async def test_a_master_sends_priority_0_before_ifdown_takes_the_link(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, priority: int, state: State
 ) -> None:
+    """It stays master only if no peer can take over before a renewed address is back."""
     async with router(tmp_path, monkeypatch) as it:
         monkeypatch.setattr(guard_module, "ADDRESS_LOSS_DELAY", 3600)
-        one = replace(config(), addresses=(HeldAddress(VIP, 32, DEVICE),), vmac=None)
+        one = replace(slow_config(priority), addresses=(HeldAddress(VIP, 32, DEVICE),), vmac=None)
         it.begin(one)
         await until(lambda: it.instances.is_master(one.spec.key))
         it.host.ip(f"address flush dev {DEVICE}")
         await until(lambda: it.instances.runtimes[one.spec.key].counters.zero_sent == 1)
-        assert it.instances.is_master(one.spec.key)
+        assert it.instances.state(one.spec.key) is state
 
 
 async def test_a_flapping_link_counts_as_up_when_its_wait_is_over(
