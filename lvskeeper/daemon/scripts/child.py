@@ -209,7 +209,7 @@ def _file_limit(soft: int) -> Iterator[None]:
 class ChildProcess:
     """A started process. Its exit status is always collected, so that no zombie remains."""
 
-    __slots__ = ("_descriptor", "_loop", "_wait", "ended", "kill_rest", "pid")
+    __slots__ = ("_descriptor", "_loop", "_wait", "ended", "pid", "signal_for_rest")
 
     def __init__(self, pid: int, wait: Callable[[], int]) -> None:
         """Take the child *pid*; *wait* reaps it and returns its exit status or negative signal."""
@@ -218,8 +218,8 @@ class ChildProcess:
         self._loop: Final = asyncio.get_running_loop()
         self.ended: Final[asyncio.Future[int]] = self._loop.create_future()
         """The exit status, or the negative number of the signal that ended it."""
-        self.kill_rest = False
-        """Kill the rest of its process group when it ends."""
+        self.signal_for_rest: int | None = None
+        """The signal that the rest of its process group gets when it ends."""
         try:
             self._descriptor: Final = _lift(open_exit_descriptor(pid))
         except OSError:
@@ -234,9 +234,9 @@ class ChildProcess:
             signal_group(self.pid, number)
 
     def _on_end(self) -> None:
-        if self.kill_rest:
-            # Kill the group before reaping the child, while no other process can reuse its ID.
-            signal_group(self.pid, signal.SIGKILL)
+        if self.signal_for_rest:
+            # Signal the group before reaping the child, while no other process can reuse its ID.
+            signal_group(self.pid, self.signal_for_rest)
         self._loop.remove_reader(self._descriptor)
         os.close(self._descriptor)
         code = self._wait()

@@ -79,7 +79,7 @@ class RunOptions(msgspec.Struct, frozen=True):
     stays: float = 0.0
     """Seconds that it may continue if the role dies."""
     alone: bool = False
-    """It must never run twice: end it with the host in any case, and kill the rest of its process
+    """It must never run twice: end it with the host in any case, and end the rest of its process
     group when it ends."""
     trusted: bool = False
     """Give it the capabilities of the role: it is a program of the system, not a script."""
@@ -227,7 +227,7 @@ class _Host:
             if child and what == signal.SIGTERM and not child.ended.done():
                 os.kill(child.pid, what)
         elif child:
-            child.kill_rest = True
+            child.signal_for_rest = child.signal_for_rest or signal.SIGKILL
             child.signal(what)
         elif task := self._runs.get(number):
             task.cancel()  # the run is still waiting for the lookup of its user
@@ -257,7 +257,9 @@ class _Host:
                     rules=run.rules,
                     open_files=run.open_files,
                 )
-                child.kill_rest = run.options.alone
+                if run.options.alone:
+                    # keepalived's readers may start work that ignores SIGTERM, to survive a reload.
+                    child.signal_for_rest = signal.SIGKILL if run.rules is None else signal.SIGTERM
                 self._children[run.id] = child
                 if run.options.stays:
                     self._staying[run.id] = run.options.stays

@@ -647,6 +647,20 @@ async def test_as_keepalived_a_reload_restarts_the_reader_between_two_lines(
     assert bench.problems == []
 
 
+async def test_as_keepalived_work_that_ignores_sigterm_survives_the_restart_of_its_reader(
+    bench: Bench, pipe: Path, tmp_path: Path
+) -> None:
+    wait = "until [ -e {0}/go ]; do sleep 0.05; done"
+    work = f"(trap '' TERM; echo > {{0}}/began; {wait}; echo > {{0}}/ended)"
+    spec = restarted(pipe, f"echo $$ >> {{0}}/pids; [ -e {{0}}/began ] || {work} & exec sleep 1000")
+    bench.notifier.configure(spec)
+    await until((tmp_path / "began").exists)
+    bench.notifier.configure(spec)
+    await until(lambda: len(pids(tmp_path)) == 2)
+    (tmp_path / "go").touch()
+    await until((tmp_path / "ended").exists)
+
+
 OTHER_ROLE = """
 import asyncio, sys
 from lvskeeper.daemon.notify.fifos import Fifos
