@@ -139,11 +139,11 @@ def steps_back_for(state: InstanceState, master: Claim) -> bool:
     """Return whether this master yields to *master*, even if both have the lowest priority."""
     if (standing := state.standing) is None or not state.impaired:
         return False
-    known = _published(standing, master.address) is not None
-    return (
-        known
-        and outranks(_condition_of(state, standing, master), _own(state, standing)) is not None
-    )
+    known = _published(standing, master.address)
+    # An advert with the lowest priority is newer than a condition that shows no reason for it.
+    if known is None or (master.priority == LOWEST < known.priority and not known.impaired):
+        return False
+    return outranks(_condition_of(state, standing, master), _own(state, standing)) is not None
 
 
 def resignation_delay(state: InstanceState, source: Address) -> float:
