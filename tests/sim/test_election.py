@@ -189,9 +189,23 @@ def test_a_script_of_the_old_master_gets_the_skew_time(
     assert outcome.outage <= head_start + 0.1
 
 
+@pytest.mark.parametrize("layout", ["one", "group"])
+def test_the_script_gets_the_skew_time_when_a_handed_over_director_hands_back(layout):
+    setup = Setup(weight="0", lines="notify_backup /bin/true", layout=layout)
+    outcome = play(setup, "handover@a restart@b")
+    first, second = outcome.site.machines
+    assert outcome.site.holders == [second]
+    assert second.takeovers[-1] - first.left_at == pytest.approx(0.61, abs=0.01)
+
+
 def test_a_handover_with_a_script_ends_soon_if_no_peer_takes_over():
     outcome = play(Setup(lines="notify_backup /bin/true"), "power_off@b force@a")
     assert (len(outcome.takeovers), outcome.outage <= 2) == (1, True)
+
+
+def test_two_masters_do_not_both_yield_when_the_second_becomes_impaired():
+    setup = Setup((100, 100), weight="impaired", lines="nopreempt", layout="group", watch=True)
+    assert verdict(setup, "program_dies@b closed_out@a") == []
 
 
 def test_a_third_director_without_its_link_does_not_stop_the_test_over_ip():

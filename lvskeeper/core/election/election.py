@@ -440,7 +440,8 @@ class Election:
             standing = None
             if asks or evidence is not None:
                 peers = self._peers.compared(member, own, seat.handover, now)
-                standing = Standing(own, peers, lost if member is first else "")
+                may_resign = seat.handover is not None and seat.handover.may_resign(peers)
+                standing = Standing(own, peers, lost if member is first else "", may_resign)
             if standing != member.standing:
                 yield Apply(key, ev.Compared(standing))
 

@@ -1,7 +1,8 @@
 """An operator's ``handover`` of one instance: what it changes in the conditions."""
 
+from collections.abc import Iterable
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -11,9 +12,7 @@ from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL
 from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.states import Cause, State
-
-if TYPE_CHECKING:
-    from lvskeeper.units import Address
+from lvskeeper.units import NO_ADDRESS, Address
 
 MAX_RETURNS: Final = 2
 """A peer that gives the role back this often in a row, each time soon, is handed over itself."""
@@ -44,11 +43,13 @@ class Handover:
         self._assumes_peer = terms.unchecked
         self._left = -inf
         self._returns = 0
+        self._had_successor = False
+        """Whether a peer has been master since this director last gave up the role."""
 
     def on_change(self, instance: Instance, change: StateChanged, now: float) -> None:
         """Follow a transition."""
         if change.old is State.MASTER:
-            self.leaving, self._left = False, now
+            self.leaving, self._left, self._had_successor = False, now, False
         elif change.new is State.MASTER:
             is_back = change.cause is Cause.PRIORITY_ZERO and now - self._left < OFFER_INTERVAL
             self._returns = self._returns + 1 if is_back else 0
@@ -65,7 +66,7 @@ class Handover:
         it, so there the priority shows a further failure.
         """
         if peer.master:
-            self._accepted = min(self._accepted, peer.lowered)
+            self._accepted, self._had_successor = min(self._accepted, peer.lowered), True
         if peer.priority and peer.able and not peer.waits:  # at its start, it has no results yet
             present = -peer.lowered, peer.priority
             first = present if self.terms.known_loss is None else (-self.terms.known_loss, 0)
@@ -73,6 +74,15 @@ class Handover:
             if peer.lowered and present < best:
                 return replace(peer, lowered=own.lowered + peer.lowered)
         return replace(peer, lowered=0) if peer.lowered <= self._accepted else peer
+
+    def may_resign(self, peers: Iterable[Condition]) -> bool:
+        """Return whether the master may leave before one of the *peers* has taken over.
+
+        That costs clients the skew time. So it hands back in this way only to a peer that answers,
+        and does not repeat an attempt that has failed.
+        """
+        is_answered = any(peer.source != NO_ADDRESS for peer in peers)
+        return self.leaving or (self._had_successor and is_answered)
 
     def assumed(self, own: Condition) -> Condition | None:
         """Return the peer that the operator has named by ``--force``, if none answers."""

@@ -110,6 +110,8 @@ class Standing(Struct, frozen=True):
     peers: tuple[Condition, ...] = ()
     lost_links: str = ""
     """The names of the links that count against it; only one member of a sync group has them."""
+    may_resign: bool = False
+    """Whether a handed-over master may give up its addresses before a peer has taken over."""
 
 
 def outranks(first: Condition, second: Condition) -> Criterion | None:

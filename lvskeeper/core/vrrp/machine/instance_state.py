@@ -228,10 +228,16 @@ class InstanceState(Struct, eq=False):
         return self.skew if self.spec.scripted else self.fast_skew
 
     @property
+    def hands_over_with_script(self) -> bool:
+        """Whether it is handed over, and its `notify_backup` needs a head start."""
+        is_handed_over = self.standing is not None and self.standing.own.handed_over
+        return is_handed_over and State.BACKUP in self.spec.scripted
+
+    @property
     def leaves_before_successor(self) -> bool:
-        """Whether an operator's handover must begin with this master's `notify_backup`."""
-        is_ordered = HANDOVER in self.faults and self.standing and self.standing.own.leaving
-        return bool(is_ordered) and State.BACKUP in self.spec.scripted
+        """Whether this master must resign now, so that its script begins before the peer's."""
+        is_due = HANDOVER in self.faults and self.standing and self.standing.may_resign
+        return bool(is_due) and self.hands_over_with_script
 
     @property
     def master_down(self) -> float:

@@ -224,7 +224,7 @@ def _advertise(state: InstanceState, now: float) -> None:
 
 def on_stand_back(state: InstanceState, _event: ev.StandBack, now: float) -> None:
     """Become backup with the rest of the sync group."""
-    if state.leaves_before_successor:
+    if state.hands_over_with_script:  # lvskeeper: the peer needs a resignation of each member
         _resign(state, Cause.GROUP, now)
         return
     state.release_addresses(resign=False)
