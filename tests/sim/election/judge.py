@@ -51,6 +51,8 @@ NETWORKS = [
 SETUPS = [
     *FILES,
     *(replace(setup, watch=True) for setup in FILES + NETWORKS),
+    Setup(lines="notify /bin/true"),
+    Setup(lines="notify /bin/true", watch=True, layout="group"),
     Setup(waits=True),
     Setup((255, 100), "0", waits=True),
     Setup(waits=True, watch=True, layout="group"),

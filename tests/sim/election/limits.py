@@ -20,6 +20,7 @@ LISTENS = "a director that waits would start as master"
 NO_CONDITION = "the master publishes no condition"
 FORCED = "you force a handover"
 UNTRACKED = "the peer has a failure that nothing tracks"
+HEAD_START = "a script needs its head start"
 DEAF = "a director that waits receives no adverts"
 TWO_ALREADY = "plain VRRP would have two masters already"
 UNTESTED = "a director that cannot send IP packets becomes master"
@@ -34,6 +35,7 @@ LIMITS = (
     NO_CONDITION,
     FORCED,
     UNTRACKED,
+    HEAD_START,
     DEAF,
     TWO_ALREADY,
     UNTESTED,
@@ -71,6 +73,9 @@ def limit_of(setup, story, own, violation):
         UNTRACKED: violation == "a handover fails clients"
         and all(machine.healthy for machine in holders)
         and not all(map(own.site.network.could_serve, holders)),
+        HEAD_START: violation == "a handover fails clients"
+        and "notify" in setup.lines
+        and own.recovery <= setup.interval,
         DEAF: is_worse
         and (setup.waits or bool(names & {*ORDERS, "no_ports"}))
         and any(_is_deaf(machine) for machine in holders),
