@@ -183,6 +183,30 @@ async def test_a_member_reports_backup_only_when_its_whole_group_can_start(
             assert [line.split()[2] for line in lines if name in line] == states
 
 
+async def test_a_group_does_not_stop_while_a_new_member_waits_for_its_script(
+    tmp_path: Path,
+) -> None:
+    old, new = (with_spec(config(vrid), interval=40.0) for vrid in (1, 2))
+    before = RouterSpec(
+        instances=(old,),
+        groups=(GroupConfig(GroupSpec("G", (old.spec.key,))),),
+        fifos=(Fifo(str(tmp_path / "fifo")),),
+    )
+    after = replace(
+        before,
+        instances=(old, with_spec(new, tracks=(Track(TrackId(TrackKind.SCRIPT, "check")),))),
+        groups=(GroupConfig(GroupSpec("G", (old.spec.key, new.spec.key))),),
+        scripts=(TrackedScript("check", Script(("/bin/true",)), ScriptSpec(timeout=LIMIT)),),
+    )
+    async with fifo_lines(tmp_path / "fifo") as lines:
+        async with role(tmp_path) as boss:
+            await boss.apply(1, before)
+            await boss.apply(2, after)
+            await until(lambda: 'INSTANCE "VI_2" BACKUP 200' in lines)
+        await until(lambda: 'GROUP "G" STOP 0' in lines)
+    assert [line.split()[2] for line in lines if "GROUP" in line] == ["BACKUP", "STOP"]
+
+
 @pytest.mark.parametrize("is_set", [False, True])
 async def test_a_reload_can_write_the_states_again(tmp_path: Path, is_set: bool) -> None:
     master, backup = config(1), with_spec(config(2), interval=40.0)

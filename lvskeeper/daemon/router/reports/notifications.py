@@ -34,6 +34,8 @@ class Notifications(Component):
         super().__init__(shared)
         self._notifier: Final = VrrpNotifier(shared.emit, shared.send, shared.scripts)
         self._is_stopping = False
+        self._before_init: Final[dict[str, State]] = {}
+        """The last states of the sync groups in which a new member waits for its first results."""
         self._delayed: Final[dict[InstanceKey | str, TimerHandle]] = {}
         """The notifications of BACKUP that wait, by instance or by the name of a sync group."""
         self._held: Final[dict[InstanceKey, Callable[[], None]]] = {}
@@ -92,6 +94,11 @@ class Notifications(Component):
     @override
     def on_group(self, change: fx.GroupChanged) -> None:
         self._release_held()
+        if change.new is State.INIT and not self._is_stopping:
+            self._before_init[change.name] = change.old
+            return
+        if self._before_init.pop(change.name, None) is change.new:
+            return
         group = self._instances.groups.get(change.name) if change.new is State.BACKUP else None
         notify = partial(self._notifier.on_group, change)
         self._notify(change.name, notify, group.members if group else ())
