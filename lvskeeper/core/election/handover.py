@@ -8,14 +8,18 @@ from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.machine.effects import StateChanged
 from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.machine.instance_state import OFFER_INTERVAL
 from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.states import Cause, State
 from lvskeeper.units import NO_ADDRESS, Address
 
 MAX_RETURNS: Final = 2
-"""A peer that gives the role back this often in a row, each time soon, is handed over itself."""
+"""A peer that gives the role back this often in a row, each time soon, does not get it again.
+
+It is handed over itself, or has a failure that only shows while it is master.
+"""
+RETURN_TIMEOUT: Final = 60.0
+"""Seconds as master after which a peer has not given the role back soon."""
 
 
 @final
@@ -46,17 +50,23 @@ class Handover:
         self._had_successor = False
         """Whether a peer has been master since this director last gave up the role."""
 
+    @property
+    def hands_back(self) -> bool:
+        """Whether this director, as master, still gives the role to a peer that is ready."""
+        return self._returns < MAX_RETURNS
+
     def on_change(self, instance: Instance, change: StateChanged, now: float) -> None:
         """Follow a transition."""
         if change.old is State.MASTER:
             self.leaving, self._left, self._had_successor = False, now, False
         elif change.new is State.MASTER:
-            is_back = change.cause is Cause.PRIORITY_ZERO and now - self._left < OFFER_INTERVAL
+            is_back = change.cause is Cause.PRIORITY_ZERO or self._had_successor
+            is_back = is_back and now - self._left < RETURN_TIMEOUT
             self._returns = self._returns + 1 if is_back else 0
             replaced = instance.discarded if change.cause is Cause.SILENCE else None
             # A peer whose priority has fallen would take the role, and lose it again at once.
             has_failed = replaced and not replaced.is_over(now) and replaced.priority > LOWEST
-            is_worth = not has_failed and self._returns < MAX_RETURNS
+            is_worth = not has_failed and self.hands_back
             self._assumes_peer = self.terms.unchecked and is_worth
 
     def counted(self, peer: Condition, own: Condition) -> Condition:

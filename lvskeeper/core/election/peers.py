@@ -83,7 +83,11 @@ class PeerConditions:
             since = max(now - SERVICES_TIMEOUT, instance.since)
             for at, peer in enumerate(peers):
                 found = answers.get(peer.source)
-                if any(self._lacks(instance, found, since)) if found else not order.terms.unchecked:
+                if found is None:
+                    is_ready = order.terms.unchecked
+                else:
+                    is_ready = not any(self._lacks(instance, found, since))
+                if not (is_ready and order.hands_back):
                     peers[at] = replace(peer, master=False, waits=True)
         return tuple(peers or filter(None, [order.assumed(own)]))
 
