@@ -5,11 +5,11 @@ from random import Random
 
 import msgspec
 import pytest
-from sim.election.code import RELEASE, code_of
+from sim.election.code import CURRENT, RELEASE, code_of
 from sim.election.findings import FINDINGS
 from sim.election.judge import MIXED, SETUPS, stories_of, verdict
 from sim.election.limits import LIMITS
-from sim.election.setups import Setup
+from sim.election.setups import Setup, spec_of
 from sim.election.story import play, simulate
 from support.paths import ROOT
 
@@ -196,6 +196,22 @@ def test_the_script_gets_the_skew_time_when_a_handed_over_director_hands_back(la
     first, second = outcome.site.machines
     assert outcome.site.holders == [second]
     assert second.takeovers[-1] - first.left_at == pytest.approx(0.61, abs=0.01)
+
+
+@pytest.mark.parametrize("layout", ["one", "group"])
+@pytest.mark.parametrize(("failures", "holder"), [(1, "b"), (2, "a")])
+def test_a_peer_that_keeps_failing_as_master_does_not_get_the_role_again(layout, failures, holder):
+    story = "handover@a" + " program_dies@b repair@b" * failures
+    outcome = play(Setup(weight="0", layout=layout), story)
+    assert [machine.name for machine in outcome.site.holders] == [holder]
+
+
+@pytest.mark.parametrize(
+    ("layout", "advert_links"), [("one", ()), ("two", ()), ("group", ()), ("own", ("own",))]
+)
+def test_a_link_without_addresses_carries_only_adverts(layout, advert_links):
+    (unit,) = spec_of(Setup(layout=layout, watch=True), 1, code_of(CURRENT)).watch.spec.units
+    assert unit.advert_links == advert_links
 
 
 def test_a_handover_with_a_script_ends_soon_if_no_peer_takes_over():

@@ -19,6 +19,8 @@ class Reach(NamedTuple):
 
     lost_gateways: int = 0
     lost_links: int = 0
+    lost_advert_links: int = 0
+    """Lost links and gateways that only the adverts need; the other fields do not count them."""
 
 
 @final
@@ -67,6 +69,7 @@ class Condition(Struct, frozen=True, array_like=True):
             -self.reach.lost_gateways,
             -self.reach.lost_links,
             not self.impaired,
+            -self.reach.lost_advert_links,
             self.proof,
             not (self.leaving and self.master),
             not self.waits or self.master,
@@ -88,6 +91,7 @@ class Criterion(Enum):
     GATEWAY = "does not reach the gateway"
     LINKS = "has fewer links that work"
     IMPAIRED = "is impaired"
+    ADVERT_LINKS = "has lost the link of its adverts"
     PROOF = "gets no answer over IP"
     LEAVING = "is handing over"
     WAITS = "is not ready to take over"
@@ -95,7 +99,7 @@ class Criterion(Enum):
     SETTLED = "is handed over too, and is not master"
 
 
-OF_LINKS: Final = frozenset({Criterion.GATEWAY, Criterion.LINKS})
+OF_LINKS: Final = frozenset({Criterion.GATEWAY, Criterion.LINKS, Criterion.ADVERT_LINKS})
 PREFERENCES: Final = frozenset({
     Criterion.PROOF, Criterion.LEAVING, Criterion.WAITS, Criterion.HANDED_OVER, Criterion.SETTLED,
 })  # fmt: skip
@@ -121,7 +125,8 @@ def outranks(first: Condition, second: Condition) -> Criterion | None:
             return None
         if own > other:
             has_failed = first.impaired or first.lowered > second.lowered
-            if has_failed and criterion in PREFERENCES:
+            # Clients may not need the link of the adverts.
+            if has_failed and (criterion in PREFERENCES or criterion is Criterion.ADVERT_LINKS):
                 return None  # a mere preference must not keep a failed director master
             return criterion
     return None
