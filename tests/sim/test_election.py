@@ -5,11 +5,11 @@ from random import Random
 
 import msgspec
 import pytest
-from sim.election.code import CURRENT, RELEASE, code_of
+from sim.election.code import RELEASE, code_of
 from sim.election.findings import FINDINGS
 from sim.election.judge import MIXED, SETUPS, stories_of, verdict
 from sim.election.limits import LIMITS
-from sim.election.setups import Setup, spec_of
+from sim.election.setups import Setup
 from sim.election.story import play, simulate
 from support.paths import ROOT
 
@@ -204,14 +204,6 @@ def test_a_peer_that_keeps_failing_as_master_does_not_get_the_role_again(layout,
     story = "handover@a" + " program_dies@b repair@b" * failures
     outcome = play(Setup(weight="0", layout=layout), story)
     assert [machine.name for machine in outcome.site.holders] == [holder]
-
-
-@pytest.mark.parametrize(
-    ("layout", "advert_links"), [("one", ()), ("two", ()), ("group", ()), ("own", ("own",))]
-)
-def test_a_link_without_addresses_carries_only_adverts(layout, advert_links):
-    (unit,) = spec_of(Setup(layout=layout, watch=True), 1, code_of(CURRENT)).watch.spec.units
-    assert unit.advert_links == advert_links
 
 
 def test_a_handover_with_a_script_ends_soon_if_no_peer_takes_over():

@@ -19,8 +19,6 @@ class Reach(NamedTuple):
 
     lost_gateways: int = 0
     lost_links: int = 0
-    lost_advert_links: int = 0
-    """Lost links and gateways that only the adverts need; the other fields do not count them."""
 
 
 @final
@@ -69,7 +67,6 @@ class Condition(Struct, frozen=True, array_like=True):
             -self.reach.lost_gateways,
             -self.reach.lost_links,
             not self.impaired,
-            -self.reach.lost_advert_links,
             self.proof,
             not (self.leaving and self.master),
             not self.waits or self.master,
@@ -91,7 +88,6 @@ class Criterion(Enum):
     GATEWAY = "does not reach the gateway"
     LINKS = "has fewer links that work"
     IMPAIRED = "is impaired"
-    ADVERT_LINKS = "has lost the link of its adverts"
     PROOF = "gets no answer over IP"
     LEAVING = "is handing over"
     WAITS = "is not ready to take over"
@@ -99,7 +95,7 @@ class Criterion(Enum):
     SETTLED = "is handed over too, and is not master"
 
 
-OF_LINKS: Final = frozenset({Criterion.GATEWAY, Criterion.LINKS, Criterion.ADVERT_LINKS})
+OF_LINKS: Final = frozenset({Criterion.GATEWAY, Criterion.LINKS})
 PREFERENCES: Final = frozenset({
     Criterion.PROOF, Criterion.LEAVING, Criterion.WAITS, Criterion.HANDED_OVER, Criterion.SETTLED,
 })  # fmt: skip
@@ -125,8 +121,7 @@ def outranks(first: Condition, second: Condition) -> Criterion | None:
             return None
         if own > other:
             has_failed = first.impaired or first.lowered > second.lowered
-            # Clients may not need the link of the adverts.
-            if has_failed and (criterion in PREFERENCES or criterion is Criterion.ADVERT_LINKS):
+            if has_failed and criterion in PREFERENCES:
                 return None  # a mere preference must not keep a failed director master
             return criterion
     return None

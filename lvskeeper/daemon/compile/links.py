@@ -35,11 +35,14 @@ def _serving(config: InstanceConfig) -> list[str]:
 
 def units_of(router: RouterSpec) -> Iterator[Unit]:
     """Yield the sync groups, and the instances outside them, with their links."""
-    others = {
-        config.spec.key: (*sorted(config.other_links.values()), *_tracked(config.spec.tracks))
+    links = {
+        config.spec.key: (
+            config.spec.key.interface,
+            *sorted(config.other_links.values()),
+            *_tracked(config.spec.tracks),
+        )
         for config in router.instances
     }
-    serving = {config.spec.key: _serving(config) for config in router.instances}
     with_virtual_mac = {
         config.spec.key
         for config in router.instances
@@ -47,14 +50,12 @@ def units_of(router: RouterSpec) -> Iterator[Unit]:
     }
     groups = [(group.spec.members, _tracked(group.spec.tracks)) for group in router.groups]
     grouped = {key for members, _ in groups for key in members}
-    groups += (((key,), []) for key in others if key not in grouped)
+    groups += (((key,), []) for key in links if key not in grouped)
     for members, tracked in groups:
-        names = (*(name for key in members for name in (key.interface, *others[key])), *tracked)
+        names = (*(name for key in members for name in links[key]), *tracked)
         if members:
             needed = tuple(dict.fromkeys(filter(None, names)))
-            used = {*tracked, *(name for key in members for name in (*others[key], *serving[key]))}
-            advert_links = tuple(name for name in needed if name not in used)
-            yield Unit(members, needed, not with_virtual_mac.isdisjoint(members), advert_links)
+            yield Unit(members, needed, not with_virtual_mac.isdisjoint(members))
 
 
 def _tracked(tracks: tuple[Track, ...]) -> list[str]:

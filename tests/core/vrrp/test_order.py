@@ -13,7 +13,7 @@ conditions = st.builds(
     priority=st.sampled_from([1, 2, 100, 255]),
     master=st.booleans(),
     able=st.booleans(),
-    reach=st.builds(Reach, few, few, few),
+    reach=st.builds(Reach, few, few),
     impaired=st.booleans(),
     lowered=st.sampled_from([0, 2, 60]),
     proof=st.sampled_from(Proof),
@@ -43,14 +43,6 @@ def test_a_wait_or_a_handover_never_favours_a_director_with_a_failure():
         assert not outranks(replace(well, lowered=2), kept)
         assert outranks(replace(well, lowered=2), replace(kept, lowered=2))
         assert outranks(kept, replace(well, impaired=True)) is Criterion.IMPAIRED
-
-
-def test_a_lost_link_of_the_adverts_never_favours_a_director_with_a_failure():
-    well, cut = Condition(master=True), Condition(reach=Reach(lost_advert_links=2))
-    assert outranks(well, cut) is Criterion.ADVERT_LINKS
-    assert not outranks(replace(well, lowered=2), cut)
-    assert outranks(cut, replace(well, impaired=True)) is Criterion.IMPAIRED
-    assert outranks(cut, replace(well, reach=Reach(lost_links=1))) is Criterion.LINKS
 
 
 def test_priorities_and_weights_are_left_to_vrrp():

@@ -6,7 +6,7 @@ director that has lost waits for a while after the repair, and twice as long eac
 flapping link moves the addresses only once.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from math import inf
 from typing import Final, NamedTuple, final
 
@@ -53,14 +53,9 @@ class _Difference(Struct):
     proof: Proof | None = None
 
 
-def reach_of(links: Sequence[Link], advert_links: Collection[str]) -> Reach:
-    """Return what *links* have lost; those in *advert_links* carry only adverts."""
-    needed = [link for link in links if link.name not in advert_links]
-    return Reach(
-        sum(link.has_lost_gateway for link in needed),
-        sum(link.failed for link in needed),
-        sum(link.has_lost_gateway + link.failed for link in links if link.name in advert_links),
-    )
+def reach_of(links: Sequence[Link]) -> Reach:
+    """Return what *links* have lost."""
+    return Reach(sum(link.has_lost_gateway for link in links), sum(link.failed for link in links))
 
 
 def passed_at(links: Iterable[Link], now: float) -> float:
@@ -72,8 +67,7 @@ def passed_at(links: Iterable[Link], now: float) -> float:
 class Comparison:
     """The differences for one unit."""
 
-    def __init__(self, advert_links: Collection[str] = ()) -> None:
-        self._advert_links: Final = advert_links
+    def __init__(self) -> None:
         self.returns_at = -inf
         """Until when this director waits, if all links work until then."""
         self._delay = MIN_RETURN_DELAY
@@ -101,10 +95,9 @@ class Comparison:
     ) -> None:
         """Compare again; *proof* is the result of this director's test over IP, if it has one."""
         before, self._differences = self._differences, {}
-        reach = reach_of(links, self._advert_links)
         for rival in rivals:
             found = before.get(rival.peer.node) or _Difference()
-            _compare_links(found, links, reach, rival.reported, now)
+            _compare_links(found, links, rival.reported, now)
             _compare_proofs(found, proof, rival.reported, now)
             if found.direction or found.proof_differs_since != inf:
                 self._differences[rival.peer.node] = found
@@ -121,9 +114,8 @@ class Comparison:
         self.returns_at = min(self.returns_at, now)
 
 
-def _compare_links(
-    found: _Difference, links: Sequence[Link], own: Reach, theirs: Reported, now: float
-) -> None:
+def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, now: float) -> None:
+    own = reach_of(links)
     if theirs.detail is None:
         # Its version knows no gateways, and counts a link that cannot be tested as failed.
         lost = [link for link in links if link.any.failed]

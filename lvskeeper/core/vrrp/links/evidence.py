@@ -53,7 +53,7 @@ class Evidence:
 
     def __init__(self, unit: Unit) -> None:
         self.unit: Final = unit
-        self.comparison: Final = Comparison(unit.advert_links)
+        self.comparison: Final = Comparison()
         self.ip_test: IpTest | None = None
         self._mac_test: Final = VirtualMacTest()
         self.findings = Findings()
@@ -94,7 +94,7 @@ class Evidence:
         self.doubts = self.doubts or proof < Proof.ANSWER
         able = [rival for rival in rivals if rival.reported.report.able]
         self.comparison.decide(links, proof if test and test.has_result else None, able, now)
-        reach = reach_of(links, self.unit.advert_links)
+        reach = reach_of(links)
         if situation.master and reach == Reach():
             self.comparison.end_wait(now)
         self.is_master = situation.master

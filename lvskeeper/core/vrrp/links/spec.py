@@ -29,8 +29,6 @@ class Unit(NamedTuple):
     links: tuple[str, ...]
     has_virtual_mac: bool = False
     """Whether its adverts leave with a virtual MAC address."""
-    advert_links: tuple[str, ...] = ()
-    """Those *links* that have none of its addresses, and that it does not track."""
 
     @property
     def family(self) -> int:

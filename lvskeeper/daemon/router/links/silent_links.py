@@ -216,14 +216,11 @@ def _result(watch: "LinkWatch", link: "Link", peer: "Peer", now: float) -> str:
     rivals = (rival for key in keys for rival in watch.rivals(key, now) if rival.peer is peer)
     theirs, name = next((rival.reported for rival in rivals), None), watch.spec.names[peer.node]
     reach = theirs.detail.condition.reach if theirs and theirs.detail else None
-    fails = theirs and theirs.report.failed
-    if reach and not any(link.name in unit.advert_links for unit in watch.spec.units):
-        fails = reach.lost_links
+    fails = reach.lost_links if reach else theirs and theirs.report.failed
     if link.failed:
         return "neither gets an answer there" if fails else "this director gets no answer there"
     if fails:
         return f"{name} gets no answer there"
-    lacks_gateway = bool(reach and (reach.lost_gateways or reach.lost_advert_links))
-    if reach and link.gateways and link.has_lost_gateway is not lacks_gateway:
+    if reach and link.gateways and link.has_lost_gateway is not bool(reach.lost_gateways):
         return f"{'this director' if link.has_lost_gateway else name} does not reach the gateway"
     return "both get answers from other machines" if link.neighbours else "no neighbour is known"
