@@ -31,7 +31,7 @@ MAX_EXTRA_DELAY: Final = 1.5
 """Seconds that a busy or emulated machine may add."""
 ANNOUNCE_TIMEOUT: Final = 0.5
 """Seconds from the first advert of a new master to its first announcement."""
-_SCRIPTS: Final = re.compile(r"^ *notify .*\n", re.MULTILINE)
+_SCRIPTS: Final = re.compile(r"^ *notify_master .*\n", re.MULTILINE)
 
 
 @final
