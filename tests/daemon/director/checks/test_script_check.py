@@ -8,7 +8,6 @@ import sys
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import contextmanager
-from functools import partial
 from pathlib import Path
 
 import pytest
@@ -21,11 +20,12 @@ from support.waiting import until
 from lvskeeper.core.health import spec as spec_module
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Phase, ProbeResult, ScriptRun
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
+from lvskeeper.daemon.notify.fifo import FifoWriter
 from lvskeeper.daemon.notify.fifo_reader import FifoReader
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.scripts import host_client as script_link
 from lvskeeper.daemon.scripts.runner import ScriptRunner
-from lvskeeper.daemon.specs.common import Script
+from lvskeeper.daemon.specs.common import Fifo, Script
 from lvskeeper.probes import runner as runner_module
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import parse_address
@@ -97,10 +97,11 @@ async def test_scripts_of_a_daemon_that_is_spared_where_memory_runs_out_are_not(
     ear = Script(("/bin/sh", "-c", f"cat {OOM} > {output_file}; exec sleep 1000"))
     with spared():
         result = await prober.probe(sh(f"cat {OOM}; exit 1"))
-        pipe = str(tmp_path / "pipe")
         runner = ScriptRunner()
-        reader = FifoReader(ear, pipe, print, runner, secure=False, owned=partial(asyncio.sleep, 0))
+        writer = FifoWriter(Fifo(str(tmp_path / "pipe")), print, runner)
+        reader = FifoReader(ear, writer, print, runner, secure=False)
         await until(lambda: output_file.exists() and output_file.read_text() != "")
+    writer.close()
     reader.end()
     await reader.ended()
     await runner.close()
