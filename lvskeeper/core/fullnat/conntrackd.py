@@ -21,7 +21,6 @@ The formats are from conntrack-tools 1.4.7: conntrackd.conf(5), and the output o
 import re
 from collections.abc import Iterable
 from enum import Enum
-from math import inf
 from typing import Final, final
 
 from msgspec import Struct
@@ -42,10 +41,6 @@ BUCKETS: Final = (16_384, 2_097_152)
 PEER_TIMEOUT: Final = 5.0
 """Seconds. The peer sends something every second; after this silence it counts as gone."""
 MIN_REFRESH_INTERVAL: Final = 15.0
-TAKEOVER_REFRESH_INTERVAL: Final = 2.0
-"""Seconds between two refreshes while IPVS's entries expire on the former master."""
-LATE_EXPIRY: Final = 1.2
-"""An IPVS entry has expired after this many timeouts: a long timer can be an eighth late."""
 ENTRY_COST: Final = 25e-6
 """Seconds. Measured CPU time of a refresh per entry, on both sides together."""
 REFRESH_SHARE: Final = 0.05
@@ -278,20 +273,11 @@ class PeerWatch:
         return None
 
 
-def refresh_pause(
-    entries: int, shortest: float, *, master_for: float = inf, ipvs_timeout: float = 0.0
-) -> float:
+def refresh_pause(entries: int, shortest: float) -> float:
     """Return the seconds between two refreshes of the peer's timeouts.
 
     *shortest* is the shortest timeout, in seconds, that packets of an established flow renew here
     but not in the peer's kernel. With many *entries* refreshes come less often, so that they use no
     more than :data:`REFRESH_SHARE` of a core.
-
-    After a take-over, *master_for* seconds ago, open connections bypass IPVS. So their IPVS entries
-    on the peer expire within *ipvs_timeout*, and the kernel deletes each conntrack entry with them.
-    Only a refresh brings it back.
     """
-    wanted = max(shortest / 3, MIN_REFRESH_INTERVAL)
-    if master_for < LATE_EXPIRY * ipvs_timeout:
-        wanted = TAKEOVER_REFRESH_INTERVAL
-    return max(wanted, entries * ENTRY_COST / REFRESH_SHARE)
+    return max(shortest / 3, MIN_REFRESH_INTERVAL, entries * ENTRY_COST / REFRESH_SHARE)

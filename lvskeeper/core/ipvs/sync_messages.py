@@ -1,4 +1,4 @@
-"""Messages for the peer's IPVS sync daemon: connections, and heartbeats that test the path.
+"""Messages for a sync daemon of IPVS: connections, and heartbeats that test the path.
 
 The format is version 1 of the kernel's ``ip_vs_sync.c``. A heartbeat (*beat*) is a message without
 connections. The kernel ignores what follows its header, so a beat needs no port of its own, and
@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from struct import Struct
 from typing import Final, NamedTuple
 
-from lvskeeper.core.ipvs.types import DestKey, Forward, Protocol
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol
 from lvskeeper.units import parse_address
 
 GROUP: Final = parse_address("224.0.0.81")
@@ -31,7 +31,10 @@ _PER_MESSAGE: Final = 16
 _NO_OUTPUT: Final = 0x80
 """``IP_VS_CONN_F_NOOUTPUT``: replies do not pass the director."""
 _OPEN: Final = {Protocol.TCP: 1, Protocol.UDP: 0, Protocol.SCTP: 8}
-"""The kernel's number for the state of an open connection."""
+_CLOSED: Final = {Protocol.TCP: 6, Protocol.UDP: 0, Protocol.SCTP: 13}
+"""The kernel's numbers for the states of an open and of a closed connection."""
+_INACTIVE: Final = 0x100
+"""``IP_VS_CONN_F_INACTIVE``. The kernel ignores such a message if its entry has another server."""
 
 
 class Beat(NamedTuple):
@@ -46,7 +49,7 @@ class Beat(NamedTuple):
 
 
 class OpenConnection(NamedTuple):
-    """A connection through DR or TUN."""
+    """A connection, as a sync message describes it."""
 
     protocol: Protocol
     client: DestKey
@@ -72,20 +75,34 @@ def decode_beat(sync_id: int, data: bytes) -> Beat | None:
     return Beat(node, ready, dict(peers))
 
 
-def encode_connections(sync_id: int, connections: Sequence[OpenConnection]) -> Iterator[bytes]:
-    """Yield the messages that make the peer's IPVS know *connections*."""
+def encode_probe(sync_id: int) -> bytes:
+    """Return a message that a socket for beats receives, but that is no beat."""
+    return _message(sync_id, 0, MARK)
+
+
+def encode_connections(
+    sync_id: int, connections: Sequence[OpenConnection], *, ended: bool = False
+) -> Iterator[bytes]:
+    """Yield the messages that make IPVS know *connections*; it forgets *ended* ones in a second."""
     for start in range(0, len(connections), _PER_MESSAGE):
         part = connections[start : start + _PER_MESSAGE]
-        yield _message(sync_id, len(part), b"".join(map(_encode, part)))
+        body = b"".join(_encode(connection, ended=ended) for connection in part)
+        yield _message(sync_id, len(part), body)
 
 
-def _encode(connection: OpenConnection) -> bytes:
+def _encode(connection: OpenConnection, *, ended: bool) -> bytes:
     ends = connection.client, connection.virtual, connection.server
     addresses = b"".join(end.address for end in ends)
     is_ipv6, size = len(connection.client.address) == 16, _CONNECTION.size + len(addresses)
-    flags, state = connection.forward | _NO_OUTPUT, _OPEN[connection.protocol]
-    # Timeout 0 stands for the peer's own timeout of this state.
-    numbers = (*(end.port for end in ends), connection.fwmark, 0)
+    state = _CLOSED[connection.protocol] if ended else _OPEN[connection.protocol]
+    if connection.forward in TRANSLATING:
+        # IPVS never counts a flow of UDP as active.
+        is_inactive = ended or connection.protocol is Protocol.UDP
+        flags = Forward.NAT | (_INACTIVE if is_inactive else 0)
+    else:
+        flags = connection.forward | _NO_OUTPUT
+    timeout = 1 if ended else 0  # 0 stands for the receiver's own timeout of this state
+    numbers = (*(end.port for end in ends), connection.fwmark, timeout)
     return _CONNECTION.pack(is_ipv6, connection.protocol, size, flags, state, *numbers) + addresses
 
 

@@ -53,6 +53,7 @@ from lvskeeper.daemon.director.services.virtual_servers import (
     served,
 )
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
+from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.runtime.retry import Retrying
@@ -149,6 +150,7 @@ class Reconciler:
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
         handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
         self._ipvs_sync = IpvsSync(self)
+        self._renewal = IpvsRenewal(self, self._ipvs_sync)
         self.state_sync = ConntrackSync(
             self, self._ipvs_sync, held=self.nft_ruleset.held, spare_dir=state_dir
         )
@@ -165,6 +167,7 @@ class Reconciler:
             LipUsageMonitor(self),
             self.handover,
             self._ipvs_sync,
+            self._renewal,
             self.state_sync,
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
@@ -449,6 +452,7 @@ class Reconciler:
     async def follow_role(self, role: SyncRole) -> None:
         """Send connections to the peer as a master, and receive them otherwise."""
         self._ipvs_sync.role = role
+        self._renewal.follow_role(role)
         self.state_sync.follow_role(active=role.master, others=role.others)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)

@@ -48,6 +48,8 @@ PROTOCOL_INFO, INFO_TCP = 4, 1
 TCP_STATE, TCP_FLAGS_ORIGINAL = 1, 4
 TCP_ENDED: Final = frozenset({b"\7", b"\10"})
 """``TCP_CONNTRACK_TIME_WAIT`` and ``TCP_CONNTRACK_CLOSE``."""
+TCP_OPENING: Final = frozenset({b"\1", b"\2"})
+"""``TCP_CONNTRACK_SYN_SENT`` and ``TCP_CONNTRACK_SYN_RECV``."""
 CLOSE_INIT: Final = 4
 """``IP_CT_TCP_FLAG_CLOSE_INIT``."""
 ENTRY_TIMEOUT: Final = 7
@@ -73,6 +75,12 @@ STATS_EARLY_DROP: Final = 11
 STATS_ENTRIES: Final = 1
 STATS_LIMIT: Final = 2
 
+_WITH_DESTINATION_NAT: Final = b"".join(
+    attribute(kind, DESTINATION_NAT.to_bytes(4)) for kind in (ENTRY_STATUS, STATUS_MASK)
+)
+"""A filter for a dump; before Linux 5.15 the kernel ignores it."""
+_PROTOCOLS: Final = {int(protocol): protocol for protocol in Protocol}
+
 
 class Tracked(NamedTuple):
     """An entry that leads to a server."""
@@ -82,6 +90,17 @@ class Tracked(NamedTuple):
     server: DestKey
     timeout: int
     """Seconds until it expires."""
+
+
+class Translated(NamedTuple):
+    """An entry whose replies come from another address or port than the client has called."""
+
+    ends: tuple[Protocol, DestKey, DestKey, DestKey]
+    """The protocol, the client, the service and the server."""
+    is_copy: bool
+    """Whether the entry itself translates the destination, as conntrackd's do, and not IPVS."""
+    has_ended: bool
+    timeout: int
 
 
 @final
@@ -185,9 +204,9 @@ class ConntrackClient:
         """
         family, sequence = Family.of(client.address), self._channel.sequence()
         if service is None:
-            key = attribute(TUPLE_REPLY | NESTED, _tcp_tuple(server, client, family))
+            key = attribute(TUPLE_REPLY | NESTED, _tuple(Protocol.TCP, server, client, family))
         else:
-            key = attribute(TUPLE_ORIGINAL | NESTED, _tcp_tuple(client, service, family))
+            key = attribute(TUPLE_ORIGINAL | NESTED, _tuple(Protocol.TCP, client, service, family))
         try:
             parts = self._channel.call(request(CT_GET, 0, sequence, family, key), sequence)
             for data, start, end in parts:
@@ -205,14 +224,12 @@ class ConntrackClient:
         The kernel allows that only if it has seen which side closed the connection. This method
         walks the whole table, and yields after each entry, so that the caller can give up.
         """
-        wanted = DESTINATION_NAT.to_bytes(4)
-        only = attribute(ENTRY_STATUS, wanted) + attribute(STATUS_MASK, wanted)
         flags = attribute(TCP_FLAGS_ORIGINAL, bytes((CLOSE_INIT, CLOSE_INIT)))  # flags and mask
         change = attribute(PROTOCOL_INFO | NESTED, attribute(INFO_TCP | NESTED, flags))
         try:
             for family in Family:
                 sequence, ended = self._channel.sequence(), []
-                message = request(CT_GET, NLM_F_DUMP, sequence, family, only)
+                message = request(CT_GET, NLM_F_DUMP, sequence, family, _WITH_DESTINATION_NAT)
                 for found in self._entries(message, sequence):
                     if _has_ended_unseen(found):
                         ended.append(identity_of(found))
@@ -220,6 +237,31 @@ class ConntrackClient:
                 for identity in ended:
                     self._change(CT_NEW, identity + change, family)
                     yield
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            _refuse("connections", error)
+
+    def translated(self, *, only_copies: bool) -> Iterator[Translated]:
+        """Yield the translated entries, except unfinished handshakes. It walks the whole table."""
+        try:
+            for family in Family:
+                sequence = self._channel.sequence()
+                only = _WITH_DESTINATION_NAT if only_copies else b""
+                for found in self._entries(
+                    request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence
+                ):
+                    if (entry := _read_translated(found, family)) and (
+                        entry.is_copy or not only_copies
+                    ):
+                        yield entry
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            _refuse("connections", error)
+
+    def forget_one(self, protocol: Protocol, client: DestKey, service: DestKey) -> None:
+        """Delete the entry of a connection, if it still exists."""
+        family = Family.of(client.address)
+        key = attribute(TUPLE_ORIGINAL | NESTED, _tuple(protocol, client, service, family))
+        try:
+            self._change(CT_DELETE, key, family)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             _refuse("connections", error)
 
@@ -302,11 +344,30 @@ def _leads_to(
     )
 
 
-def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
+def _tcp_info(found: Mapping[int, bytes]) -> Mapping[int, bytes]:
     for kind in (PROTOCOL_INFO, INFO_TCP):
         inner = found.get(kind, b"")
         found = attributes(inner, 0, len(inner))
-    return found.get(TCP_STATE) in TCP_ENDED and not found[TCP_FLAGS_ORIGINAL][0] & CLOSE_INIT
+    return found
+
+
+def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
+    info = _tcp_info(found)
+    return info.get(TCP_STATE) in TCP_ENDED and not info[TCP_FLAGS_ORIGINAL][0] & CLOSE_INIT
+
+
+def _read_translated(found: Mapping[int, bytes], family: Family) -> Translated | None:
+    client, service, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
+    server = ends_of(found.get(TUPLE_REPLY, b""), family)[0]
+    if server == service or number not in _PROTOCOLS or ENTRY_ZONE in found:
+        return None
+    state = _tcp_info(found).get(TCP_STATE)
+    if state in TCP_OPENING:
+        return None
+    is_copy = bool(int.from_bytes(found.get(ENTRY_STATUS, b"")) & DESTINATION_NAT)
+    ends = _PROTOCOLS[number], client, service, server
+    timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
+    return Translated(ends, is_copy, state in TCP_ENDED, timeout)
 
 
 def _needs_translation(
@@ -342,10 +403,10 @@ def ends_of(data: bytes, family: Family) -> tuple[DestKey, DestKey, int]:
     return source, end(IP_DESTINATION[family], DESTINATION_PORT), number
 
 
-def _tcp_tuple(source: DestKey, target: DestKey, family: Family) -> bytes:
+def _tuple(protocol: Protocol, source: DestKey, target: DestKey, family: Family) -> bytes:
     hosts = attribute(IP_SOURCE[family], source.address)
     hosts += attribute(IP_DESTINATION[family], target.address)
-    ports = attribute(PROTOCOL_NUMBER, bytes((Protocol.TCP,)))
+    ports = attribute(PROTOCOL_NUMBER, bytes((protocol,)))
     ports += attribute(SOURCE_PORT, source.port.to_bytes(2))
     ports += attribute(DESTINATION_PORT, target.port.to_bytes(2))
     return attribute(TUPLE_IP | NESTED, hosts) + attribute(TUPLE_PROTOCOL | NESTED, ports)

@@ -10,7 +10,8 @@ import contextlib
 import functools
 import time
 from collections.abc import Iterable, Iterator
-from itertools import takewhile
+from itertools import islice, takewhile
+from math import inf
 from pathlib import Path
 from typing import Final, final
 
@@ -64,6 +65,11 @@ class IpvsTraffic(Struct, frozen=True):
 
     backends: tuple[Backend, ...]
     totals: Totals
+
+
+def has_connections() -> bool:
+    """Return whether IPVS has an entry for any connection."""
+    return len(list(islice(connection_lines(inf), 2))) > 1  # the first line is the header
 
 
 def has_several_clients(server: DestKey) -> bool:

@@ -34,9 +34,13 @@ def target_of(daemon: SyncDaemon) -> tuple[str, int]:
 
 @final
 class SyncSocket:
-    """Sends to the group of *daemon*; receives only :class:`Beat` messages. Raises ``OSError``."""
+    """Sends to the group of *daemon*; receives only :class:`Beat` messages. Raises ``OSError``.
 
-    def __init__(self, daemon: SyncDaemon) -> None:
+    The messages of a *local* socket reach only this machine; other sockets reach only peers.
+    """
+
+    def __init__(self, daemon: SyncDaemon, *, local: bool = False) -> None:
+        hops = 0 if local else daemon.ttl or 1
         group, index = daemon.group or GROUP, socket.if_nametoindex(daemon.interface)
         is_ipv6 = len(group) == 16
         self._target = (*target_of(daemon), 0, index) if is_ipv6 else target_of(daemon)
@@ -51,13 +55,13 @@ class SyncSocket:
                 made.setsockopt(
                     socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, group + pack("i", index)
                 )
-                made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, 0)
-                made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, daemon.ttl or 1)
+                made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_LOOP, local)
+                made.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, hops)
             else:
                 membership = group + pack("4xi", index)
                 made.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, membership)
-                made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, 0)
-                made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, daemon.ttl or 1)
+                made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_LOOP, local)
+                made.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, hops)
         except OSError:
             made.close()
             raise

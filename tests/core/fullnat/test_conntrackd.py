@@ -176,16 +176,5 @@ def test_refreshes_of_a_big_table_keep_to_their_share() -> None:
     assert refresh_pause(10_000_000, 120) == 10_000_000 * ENTRY_COST / REFRESH_SHARE
 
 
-@pytest.mark.parametrize(
-    ("entries", "master_for", "pause"),
-    [(1000, 0, 2), (1000, 1012, 2), (1000, 1100, 40), (20_000, 900, 10), (1_000_000, 900, 500)],
-)
-def test_refreshes_are_frequent_until_ipvs_has_timed_out_on_the_former_master(
-    entries: int, master_for: float, pause: float
-) -> None:
-    found = refresh_pause(entries, 120, master_for=master_for, ipvs_timeout=900)
-    assert found == pytest.approx(pause)
-
-
 def test_refreshes_are_never_too_close() -> None:
     assert refresh_pause(10, 1) == MIN_REFRESH_INTERVAL

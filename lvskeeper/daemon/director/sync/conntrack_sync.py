@@ -192,7 +192,6 @@ class ConntrackSync(Component):
         """
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
-            self._next_refresh = 0.0  # a new master refreshes more often
         if (active, others) != (self._active, self._others):
             self._role_changed |= active is not self._active
             # The first role is no take-over: this director has served all the time.
@@ -405,12 +404,7 @@ class ConntrackSync(Component):
         if self._next_refresh and self._watch.there:
             self._outlook.on_refresh(self._figures.own, now)
             await self._send_own()
-        self._next_refresh = now + refresh_pause(
-            self._figures.own,
-            kernel.shortest_timeout(),
-            master_for=now - self._role_since,
-            ipvs_timeout=self._ipvs.longest_timeout() if self._active else 0.0,
-        )
+        self._next_refresh = now + refresh_pause(self._figures.own, kernel.shortest_timeout())
 
     def _report_errors(self, figures: Figures, now: float) -> None:
         before = self._reported

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Iterable, Iterator
-from itertools import takewhile
+from itertools import starmap, takewhile
 from math import inf
 from typing import Final, final
 
@@ -16,7 +16,8 @@ from lvskeeper.core.ipvs.sync_messages import (
     encode_connections,
 )
 from lvskeeper.core.ipvs.sync_peers import SyncPeers
-from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol
+from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
@@ -81,26 +82,10 @@ def _direct_connections(
     spec: DirectorSpec, listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey]]
 ) -> Iterator[OpenConnection]:
     """Yield the *listed* connections through DR and TUN."""
-    forwards: dict[tuple[ServiceKey, bytes], Forward] = {}
-    marks: dict[bytes, ServiceKey] = {}
-    for virtual in spec.virtual_servers:
-        for server in virtual.servers:
-            for key in virtual.keys:
-                forwards[key, server.address] = server.forward
-                if key.fwmark:
-                    marks[server.address] = key
-    for protocol, client, virtual_end, server_end in listed:
-        family, address = Family.of(virtual_end.address), server_end.address
-        # The kernel does not list a connection's service, so look it up in the order that the
-        # kernel uses.
-        keys = (
-            marks.get(address),
-            ServiceKey(family, protocol, *virtual_end),
-            ServiceKey(family, protocol, virtual_end.address, 0),
-        )
-        found = next((key for key in keys if key and (key, address) in forwards), None)
-        if found is not None and (forward := forwards[found, address]) not in TRANSLATING:
-            yield OpenConnection(protocol, client, virtual_end, server_end, forward, found.fwmark)
+    services = ServiceLookup(spec)
+    for connection in starmap(services.connection, listed):
+        if connection is not None and connection.forward not in TRANSLATING:
+            yield connection
 
 
 def _now() -> float:

@@ -1,21 +1,25 @@
 """Runs the kernel's IPVS connection-sync daemons as the configuration and VRRP require."""
 
+import asyncio
 import contextlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
+from itertools import chain, takewhile
 from typing import Final, final
 
 from msgspec.structs import replace
 
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
+from lvskeeper.core.ipvs.sync_messages import OpenConnection, encode_connections, encode_probe
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.director.sync.ipvs_link import IpvsLink
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, SyncSpec
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.kernel.ipvs.sync_socket import target_of
+from lvskeeper.kernel.ipvs.sync_socket import SyncSocket, target_of
 from lvskeeper.kernel.netlink.rtnetlink import index_of
+from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
@@ -23,6 +27,12 @@ from lvskeeper.typing_compat import override
 BOTH: Final = frozenset(SyncState)
 INTERVAL: Final = 1.0
 """Seconds between two checks of the daemons, and between two beats."""
+LOCAL: Final = SyncDaemon(SyncState.BACKUP, "lo", sync_id=254)
+"""Takes this director's own messages while no other backup daemon runs."""
+READ_TIME: Final = 0.5
+"""Seconds for the kernel's thread to read the last of these messages."""
+_BACKUP_ONLY: Final = "net/ipv4/vs/backup_only"
+_AT_RISK: Final = "connections from the peer may end after IPVS's timeout"
 
 
 @final
@@ -79,13 +89,41 @@ class IpvsSync(Component):
         group, port = target_of(self._spec.daemon)
         return f"{self._spec.daemon.interface} must carry multicast to {group}, UDP port {port}"
 
-    def longest_timeout(self) -> float:
-        """Return the seconds for which IPVS keeps an entry without packets; 0 without IPVS."""
-        if self._director.is_open():
-            with contextlib.suppress(OperatorError):  # the table's own jobs report that
-                timeouts = self._director.client.timeouts()
-                return max(timeouts.tcp, timeouts.tcp_fin, timeouts.udp)
-        return 0.0
+    def brings_entries(self) -> bool:
+        """Return whether a sync daemon exchanges entries with a peer, whatever has started it."""
+        return not all(map(_is_local, self._director.client.daemons()))
+
+    async def send_to_own_kernel(
+        self,
+        renewed: Sequence[OpenConnection],
+        ended: Sequence[OpenConnection],
+        may_end: Callable[[], bool],
+    ) -> None:
+        """Send messages to this machine's backup daemon, and start one meanwhile if none runs."""
+        client = self._director.client
+        daemon = _backup_daemon(client) or _start_local(client)
+        messages = chain(
+            encode_connections(daemon.sync_id, renewed),
+            takewhile(lambda _: may_end(), encode_connections(daemon.sync_id, ended, ended=True)),
+        )
+        probe = encode_probe(daemon.sync_id)
+        try:
+            with contextlib.closing(SyncSocket(daemon, local=True)) as sender:
+                sender.send(probe)
+                await asyncio.to_thread(sender.send_slowly, messages)
+                await asyncio.sleep(READ_TIME)
+                has_arrived = probe in sender.receive()
+        finally:
+            if (left := _backup_daemon(client)) and _is_local(left):
+                client.stop_daemon(SyncState.BACKUP)
+        if not has_arrived:
+            group, port = target_of(daemon)
+            raise OperatorError(
+                f"{_AT_RISK}: a firewall drops this director's own messages to IPVS",
+                status=ExitStatus.KERNEL,
+                hint=f"Accept UDP to {group}, port {port}, on {daemon.interface} from the "
+                "director's own address too.",
+            )
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -175,6 +213,9 @@ class IpvsSync(Component):
             own = state in self._own or daemon.interface in {interface, self._file.interface}
             if state in wanted and _is_like(daemon, wanted[state]) and not moved:
                 self._own.add(state)
+            elif _is_local(daemon):
+                if state in wanted:
+                    client.stop_daemon(state)
             elif own:
                 client.stop_daemon(state)
                 self._own.discard(state)
@@ -193,6 +234,25 @@ class IpvsSync(Component):
 
     def _report(self, state: SyncState, change: str, interface: str) -> None:
         self._emit(events.SyncDaemonChanged(state.name.lower(), change, interface))
+
+
+def _backup_daemon(client: IpvsClient) -> SyncDaemon | None:
+    return next((found for found in client.daemons() if found.state is SyncState.BACKUP), None)
+
+
+def _start_local(client: IpvsClient) -> SyncDaemon:
+    if read_number(_BACKUP_ONLY):  # IPVS would forward nothing while the daemon runs
+        raise OperatorError(
+            f"{_AT_RISK}: `backup_only` forbids the sync daemon that renews them",
+            status=ExitStatus.KERNEL,
+            hint="Set net.ipv4.vs.backup_only to 0.",
+        )
+    client.start_daemon(LOCAL)
+    return LOCAL
+
+
+def _is_local(daemon: SyncDaemon) -> bool:
+    return daemon.state is LOCAL.state and _is_like(daemon, LOCAL)
 
 
 def _is_like(present: SyncDaemon, wanted: SyncDaemon) -> bool:

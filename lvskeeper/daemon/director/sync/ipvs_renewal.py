@@ -1,0 +1,129 @@
+"""Renews the entries of IPVS whose connections bypass it, and ends silent ones in its place.
+
+:mod:`lvskeeper.core.fullnat.renewal` has the reasons.
+"""
+
+import asyncio
+import contextlib
+import threading
+import time
+from collections.abc import Iterator
+from itertools import takewhile
+from math import inf
+from typing import TYPE_CHECKING, Final, final
+
+from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting
+from lvskeeper.core.ipvs.kernel_info import Timeouts
+from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
+from lvskeeper.daemon.ipc.channel import SyncRole
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.ipvs.proc import has_connections
+from lvskeeper.typing_compat import override
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from lvskeeper.core.ipvs.sync_messages import OpenConnection
+
+INTERVAL: Final = 1.0
+"""Seconds between two looks at whether a pass is due."""
+RETRY_INTERVAL: Final = 10.0
+"""Seconds between two attempts after a failure."""
+
+
+@final
+class IpvsRenewal(Component):
+    """Makes the passes over connection tracking, in a pair with ``state_sync``."""
+
+    def __init__(self, director: Director, sync: IpvsSync) -> None:
+        super().__init__(director)
+        self._sync = sync
+        self._renewals = Renewals()
+        self._role: SyncRole | None = None
+        self._has_changed = self._has_left = False
+        """What has happened to the role since the last pass began."""
+        self._has_failed = False
+        self._has_udp = False
+        self._closed = threading.Event()
+
+    def follow_role(self, role: SyncRole) -> None:
+        """Note the state of VRRP; there is no pass before the first."""
+        old, self._role = self._role or role, role
+        self._has_changed |= old != role
+        self._has_left |= old.master > role.master or old.others > role.others
+
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        keys = (key for virtual in spec.virtual_servers for key in virtual.keys)
+        self._has_udp = any(key.fwmark or key.protocol == Protocol.UDP for key in keys)
+
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("entries of IPVS", self._renew, INTERVAL, wait=self._wait_after_failure)
+
+    @override
+    async def close(self) -> None:
+        self._closed.set()
+
+    async def _wait_after_failure(self) -> None:
+        if self._has_failed:
+            await asyncio.sleep(RETRY_INTERVAL)
+
+    async def _renew(self) -> None:
+        spec, renewals = self._director.spec, self._renewals
+        sync = spec.state_sync
+        if not (sync and sync.tracks and sync.by_vrrp and self._role and self._director.is_open()):
+            self._has_failed = False
+            return
+        if self._has_changed or self._has_failed:
+            renewals.make_due(has_left=self._has_left)
+            self._has_changed = self._has_left = False
+        timeouts, now = self._director.client.timeouts(), time.monotonic()
+        if renewals.is_due(min(timeouts.tcp, timeouts.udp if self._has_udp else inf), now):
+            self._has_failed = True
+            await self._make_pass(spec, timeouts, now)
+            self._has_failed = False
+
+    async def _make_pass(self, spec: DirectorSpec, timeouts: Timeouts, now: float) -> None:
+        renewals, serves, is_synced = self._renewals, self._serves, self._sync.brings_entries()
+
+        def plan() -> Plan:
+            # After a boot IPVS has no entry that a connection could adopt.
+            is_idle = not has_connections() if renewals.adopts else renewals.is_empty and not serves
+            found: Iterable[Sighting] = ()
+            if is_synced or not is_idle:
+                found = _sightings(spec, only_copies=serves and not renewals.adopts)
+            # A failed dump must not leave half a pass.
+            found = list(takewhile(lambda _: not self._closed.is_set(), found))
+            return renewals.plan(found, timeouts, now, serves=serves, is_synced=is_synced)
+
+        made = await asyncio.to_thread(plan)
+        if self._closed.is_set():
+            return
+        if made.silent and serves and self._role and self._role.master:
+            await asyncio.to_thread(_end, made.silent)
+        if made.renew or made.expire:
+            await self._sync.send_to_own_kernel(made.renew, made.expire, lambda: not self._serves)
+
+    @property
+    def _serves(self) -> bool:
+        return self._role is not None and (self._role.master or self._role.others)
+
+
+def _sightings(spec: DirectorSpec, *, only_copies: bool) -> Iterator[Sighting]:
+    services = ServiceLookup(spec)
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for ends, is_copy, has_ended, timeout in conntrack.translated(only_copies=only_copies):
+            connection = services.connection(*ends)
+            if connection is not None and connection.forward in TRANSLATING:
+                yield Sighting(connection, is_copy, has_ended, time.monotonic() + timeout)
+
+
+def _end(connections: "Iterable[OpenConnection]") -> None:
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for connection in connections:
+            conntrack.forget_one(connection.protocol, connection.client, connection.virtual)
