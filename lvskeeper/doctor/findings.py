@@ -217,7 +217,8 @@ def carried(sync: StateSyncView) -> Finding:
     """Return whether a fail-over now would keep connections, according to a running daemon."""
     known = f"{sync.own} own connections, {sync.from_peer} received from the peer"
     if sync.keeps:
-        return Finding("fail-over", Grade.OK, f"it would keep connections now ({known})")
+        which = f" older than {sync.copy_after:g} s" if sync.copy_after else ""
+        return Finding("fail-over", Grade.OK, f"it would keep connections{which} now ({known})")
     reasons = "; ".join(sync.doubts) or "the state is not known yet"
     text = f"it would cut connections now: {reasons} ({known})"
     return Finding("fail-over", Grade.WARNING, text, "lvskeeper status sync -o wide")

@@ -113,15 +113,19 @@ def _virtual_server(vip: str, port: int) -> str:
     )
 
 
-def state_sync(number: int, hold: float) -> str:
+def state_sync(number: int, hold: float, copy_after: float = 0) -> str:
     """Return the ``state_sync`` block of a director."""
     return (
         f"state_sync {{\n  interface {SYNC}\n  address {SYNC_ADDRESSES[number]}\n"
-        f"  peer {SYNC_ADDRESSES[3 - number]}\n  hold {hold:g}\n}}\n"
+        f"  peer {SYNC_ADDRESSES[3 - number]}\n  hold {hold:g}\n"
+        + (f"  copy_after {copy_after:g}\n" if copy_after else "")
+        + "}\n"
     )
 
 
-def configuration(number: int, leave: Path, *, synced: bool = True, hold: float = 3) -> str:
+def configuration(
+    number: int, leave: Path, *, synced: bool = True, hold: float = 3, copy_after: float = 0
+) -> str:
     """Return a director's configuration; a number other than 0 in the file *leave* is a fault."""
     lips = local_addresses(1)
     text = (
@@ -144,7 +148,7 @@ def configuration(number: int, leave: Path, *, synced: bool = True, hold: float 
             f"  virtual_ipaddress_excluded {{\n{excluded}  }}\n}}\n"
         )
     if synced:
-        text += state_sync(number, hold)
+        text += state_sync(number, hold, copy_after)
     return text + "".join(_virtual_server(vip, port) for vip in (VIP4, VIP6) for port in _SERVED)
 
 
@@ -199,10 +203,16 @@ class SyncedPair:
         self._speaker: Source | None = None
         self._ports = iter(OWN_PORTS)
 
-    def write(self, *, synced: bool) -> None:
+    def write(self, *, synced: bool, copy_after: float = 0) -> None:
         """Write both configuration files, with or without ``state_sync``."""
         for number in PRIORITIES:
-            text = configuration(number, self._leave_file(number), synced=synced, hold=self._hold)
+            text = configuration(
+                number,
+                self._leave_file(number),
+                synced=synced,
+                hold=self._hold,
+                copy_after=copy_after,
+            )
             (self.folder / f"director{number}.conf").write_text(text)
 
     def __enter__(self) -> Self:

@@ -29,9 +29,10 @@ table inet standin {{
 _LIMITS: Final = "  vrrp_version 3\n  vrrp_rt_priority 50\n  vrrp_no_swap\n"
 
 
-def our_conf(number: int) -> str:
+def our_conf(number: int, *, synced: bool = True, copy_after: float = 0) -> str:
     """Return the configuration of lvskeeper."""
-    return f"global_defs {{\n{_LIMITS}}}\n{_instance(number)}{state_sync(number, 3)}"
+    sync = state_sync(number, 3, copy_after) if synced else ""
+    return f"global_defs {{\n{_LIMITS}}}\n{_instance(number)}{sync}"
 
 
 def keepalived_conf(number: int, script: Path, note: Path) -> str:

@@ -67,4 +67,12 @@ KEYWORDS: Final = (
         readers.seconds(zero=True, high=60),
         default="3",
     ),
+    define.value(
+        "copy_after",
+        "SECONDS",
+        "Copy a TCP connection only when it has lasted this long, at least 0.5 seconds; 0 copies "
+        "all at once. Short connections then cost little, but a crash cuts the younger ones.",
+        readers.seconds(zero=True, low=0.5, high=30),
+        default="0",
+    ),
 )

@@ -164,10 +164,10 @@ def number_or_auto(low: int, high: int) -> Reader:
     return read
 
 
-def seconds(*, zero: bool = False, high: float = 86_400.0) -> Reader:
-    """Return a reader of a time in seconds, with up to six decimals."""
+def seconds(*, zero: bool = False, low: float = 0, high: float = 86_400.0) -> Reader:
+    """Return a reader of a time in seconds, with up to six decimals; *zero* ignores *low*."""
 
-    @typed(Kind.SECONDS, low=0, high=high, unit="s")
+    @typed(Kind.SECONDS, low=0 if zero else low, high=high, unit="s")
     def read(words: Sequence[str]) -> float:
         word = words[1]
         if not _SECONDS.match(word):
@@ -179,6 +179,8 @@ def seconds(*, zero: bool = False, high: float = 86_400.0) -> Reader:
             raise BadValueError(1, f"{word} is more than {high:.0f} seconds")
         if not value and not zero:
             raise BadValueError(1, "the time must be more than 0")
+        if 0 < value < low:
+            raise BadValueError(1, f"{word} is less than {low:g} seconds")
         return value
 
     return read

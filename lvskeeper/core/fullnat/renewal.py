@@ -4,7 +4,7 @@ An expiring entry of IPVS deletes the conntrack entry with the same client and v
 copy from the peer translates its packets past IPVS, so they do not restart that timer. A copy has
 an entry of IPVS if this director has served the connection before, or if a sync daemon runs.
 
-A sync message restarts the timer. But it also creates a missing entry, and it replaces an entry with
+A sync message restarts the timer. But it also creates a missing entry, and replaces an entry with
 another real server, which deletes the copy too. So only known entries are renewed, and they are
 ended together with their connections, before a client uses its port again.
 """

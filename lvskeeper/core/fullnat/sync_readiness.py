@@ -39,6 +39,7 @@ class Risk(StrEnum):
     OVERRUN = "connections came faster than conntrackd could read, within the last minute"
     FAILED = "messages to or from the peer failed within the last minute"
     REFUSED = "this kernel refused entries of the peer within the last minute"
+    DELAYED = "some connections that are older than `copy_after` are not copied yet"
     UNSYNCED = (
         "IPVS's sync daemon is not running: connections through DR and TUN, persistence and "
         "connection counts are lost"
@@ -64,6 +65,8 @@ class Facts(Struct, frozen=True):
     """Whether any service needs conntrackd."""
     direct: bool | None = True
     """Whether the peer's IPVS gets the connections through DR and TUN; ``None`` while unknown."""
+    delayed: bool = False
+    """Whether connections have waited too long for their copy."""
     entries: int = 0
     """The number of entries in the kernel's conntrack table."""
 
@@ -109,6 +112,8 @@ class Outlook:
     def on_poll(self, facts: Facts, now: float) -> bool:
         """Process *facts* as of *now* (seconds, monotonic); return whether the risks changed."""
         found = set(self._risks_of_conntrackd(facts, now)) if facts.tracks else set()
+        if facts.delayed:
+            found.add(Risk.DELAYED)
         if facts.unsynced:
             found.add(Risk.UNSYNCED)
         elif facts.direct is False:

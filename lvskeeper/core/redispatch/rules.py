@@ -19,6 +19,16 @@ from msgspec import Struct
 
 from lvskeeper.core.fullnat.client_resets import MARK as NUDGE_MARK
 from lvskeeper.core.fullnat.nft_parts import FAMILY, INPUT_PRIORITY
+from lvskeeper.core.fullnat.timed_sets import (
+    ALIVE,
+    COLLECTED_OFTEN,
+    ENDED,
+    MAX_ELEMENTS,
+    chain_lines,
+    table_text,
+    timed,
+    timed_set,
+)
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.paths import (
     ADDRESS_TYPE,
@@ -46,17 +56,13 @@ ALIVE_TIMEOUT: Final = 1.0
 
 These clients are connected already, and repeat nothing unless the daemon wakes them.
 """
-MAX_ELEMENTS: Final = 65_536
-"""Limit of each set that packets fill. A smaller one would also be allocated at once."""
 MAX_FIRST_ACKS: Final = 4 * MAX_ELEMENTS
-"""The same for the first ACKs of SYN cookies, which stay although their server answers."""
+"""Limit for the first ACKs of SYN cookies, which stay although their server answers."""
 MAX_SINGLE_ADDRESSES: Final = 1000
 """nft loads addresses slowly. More reporting servers than these are matched without their last
 byte, so refusals of their neighbours are reported, too."""
 
 _FIRST_GROUP: Final = 0x4C53
-_ANSWERED: Final = "timeout 1ms"
-"""Ends an element. Before Linux 6.5, ``delete`` in a rule could leak it and fill the set."""
 _ICMP_HEADER_SIZE: Final = 8
 
 
@@ -104,8 +110,7 @@ class Table:
         """Return the commands that create it; empty if nothing is watched."""
         if not (self._watched.reporting or self._paths):
             return ""
-        body = "".join(f"\t{line}\n" for line in self.lines)
-        return f"table {FAMILY} {numbered(TABLE)} {{\n{body}}}\n" + _commands("add", self.elements)
+        return table_text(TABLE, self.lines) + _commands("add", self.elements)
 
     def changes_from(self, old: "Table") -> str | None:
         """Return the commands that turn *old* into it and keep the unanswered SYNs, if any can."""
@@ -121,7 +126,7 @@ class Table:
         self.elements[name] = frozenset(elements)
 
     def _timed_set(self, name: str, key: str, timeout: float, more: str = "") -> None:
-        self.lines.append(f"set {name} {{ {key}; {_timed(timeout, MAX_ELEMENTS)}{more} }}")
+        self.lines.append(timed_set(name, key, timeout, more))
 
     def _endpoint_set(self, name: str, size: int, endpoints: Iterable[DestKey]) -> None:
         elements = (
@@ -132,14 +137,12 @@ class Table:
         self._fixed_set(f"{name}{DIGIT[size]}", f"type {_endpoint_type(size)}", elements)
 
     def _chain(self, name: str, rules: Iterable[str], hook: str = "") -> None:
-        head = [f"type filter hook {hook}; policy accept;"] if hook else []
-        self.lines += [f"chain {name} {{", *(f"\t{rule}" for rule in (*head, *rules)), "}"]
+        self.lines += chain_lines(name, rules, hook)
 
     def _add_sets(self) -> None:
         watched = self._watched
         for path in self._paths:
-            # Ended elements count for the size until the kernel collects them.
-            self._timed_set(path.set_name, path.set_type, PENDING_TIMEOUT, " gc-interval 250ms;")
+            self._timed_set(path.set_name, path.set_type, PENDING_TIMEOUT, COLLECTED_OFTEN)
             self._timed_set(path.served_name, path.served_type, PENDING_TIMEOUT)
             if path.method is Method.NAT:
                 self._endpoint_set("nat_servers", path.size, watched.servers)
@@ -160,7 +163,7 @@ class Table:
             if watched.cookies:
                 self._endpoint_set("cookies", size, watched.cookies)
         if watched.cookies:
-            self._timed_set("alive", "type inet_proto", ALIVE_TIMEOUT)
+            self._timed_set(ALIVE, "type inet_proto", ALIVE_TIMEOUT)
 
     def _add_hiding(self) -> None:
         """Add the chains that drop refusals. They follow IPVS, which has restored the service."""
@@ -169,7 +172,7 @@ class Table:
             ip, digit, quoted = IP[size], DIGIT[size], _quoted_by_icmp(size)
             service, client = f"{ip} saddr . tcp sport", f"{ip} daddr . tcp dport"
             if self._watched.cookies:
-                resets.append(f"{service} @cookies{digit} meta l4proto != @alive accept")
+                resets.append(f"{service} @cookies{digit} meta l4proto != @{ALIVE} accept")
             resets.append(f"{service} @services{digit} {_drop_first(client, f'hidden{digit}')}")
             errors.append(
                 f"meta nfproto ipv{digit} {quoted.is_tcp} "
@@ -201,7 +204,7 @@ class Table:
         # Checks and probes have a socket; packets of clients have none.
         self._chain("syn", ("meta skuid >= 0 accept", *syns))
         self._chain("ack", acks)
-        alive = " update @alive { meta l4proto }" if self._watched.cookies else ""
+        alive = f" update @{ALIVE} {{ meta l4proto }}" if self._watched.cookies else ""
         rules = (
             # The FINs of lvskeeper have no ACK.
             f"tcp flags & (syn | rst | ack) == ack {'goto ack' if acks else 'accept'}",
@@ -235,7 +238,7 @@ class Table:
         accept that cookie too, and the server would lose the byte. So the answer gets the number of
         the client's first ACK.
         """
-        cookie, options = "tcp sport . tcp ackseq", _timed(HIDDEN_TIMEOUT, MAX_FIRST_ACKS)
+        cookie, options = "tcp sport . tcp ackseq", timed(HIDDEN_TIMEOUT, MAX_FIRST_ACKS)
         self.lines.append(f"map first_acks {{ typeof {cookie} : tcp sequence; {options} }}")
         remember = f"update @first_acks {{ {cookie} : tcp sequence }}"
         self._chain(
@@ -291,10 +294,6 @@ def _rank(path: Path) -> tuple[bool, str]:
     return path.method is Method.NAT, path.set_name
 
 
-def _timed(timeout: float, size: int) -> str:
-    return f"size {size}; flags dynamic,timeout; timeout {timeout * 1000:.0f}ms;"
-
-
 def _endpoint_type(size: int) -> str:
     return f"{ADDRESS_TYPE[size]} . inet_service"
 
@@ -316,7 +315,7 @@ def _belongs_to(path: Path) -> str:
 
 def _end_element(path: Path, key: str, start: int = 0) -> str:
     return (
-        f"{key} @{path.set_name} update @{path.set_name} {{ {key} {_ANSWERED} }} "
+        f"{key} @{path.set_name} update @{path.set_name} {{ {key} {ENDED} }} "
         f"update @{path.served_name} {{ {path.server_key(start)} }}"
     )
 

@@ -55,6 +55,7 @@ from lvskeeper.daemon.director.services.virtual_servers import (
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.runtime.saved_file import unreadable_states
@@ -151,8 +152,9 @@ class Reconciler:
         handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
         self._ipvs_sync = IpvsSync(self)
         self._renewal = IpvsRenewal(self, self._ipvs_sync)
+        self.young = YoungConnections(self, self._may_delay_copies)
         self.state_sync = ConntrackSync(
-            self, self._ipvs_sync, held=self.nft_ruleset.held, spare_dir=state_dir
+            self, self._ipvs_sync, self.young, held=self.nft_ruleset.held, spare_dir=state_dir
         )
         self.components: Final[tuple[Component, ...]] = (
             self.access,
@@ -169,6 +171,7 @@ class Reconciler:
             self._ipvs_sync,
             self._renewal,
             self.state_sync,
+            self.young,
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
 
@@ -456,6 +459,9 @@ class Reconciler:
         self.state_sync.follow_role(active=role.master, others=role.others)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
+
+    def _may_delay_copies(self) -> bool:
+        return self.state_sync.sends and not self.vips.withheld
 
     def _track_connections(self, needed: bool) -> None:
         """Set the sysctl that plain NAT needs behind some firewalls."""

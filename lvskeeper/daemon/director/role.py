@@ -48,6 +48,7 @@ from lvskeeper.daemon.ipc.channel import (
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import (
+    CopyYoung,
     Deny,
     GetHandover,
     GetNode,
@@ -219,6 +220,8 @@ class DirectorRole:
             case Withdraw():
                 view = len(reconciler.vips.here)
                 await reconciler.retrying.guarded("virtual addresses", reconciler.handover.withdraw)
+            case CopyYoung():
+                view = await reconciler.young.copy_all()
             case GetSnapshot(virtual_server=str(name)):
                 chosen = reconciler.virtual_servers.named(name, reconciler.table)
                 view = await view_director(chosen, now, table=reconciler.table)

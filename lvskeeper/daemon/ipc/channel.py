@@ -226,6 +226,8 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     none."""
     announces: bool = False
     """Whether a virtual server has its address on a device, for a routing daemon."""
+    delays_copies: bool = False
+    """Whether ``state_sync`` has ``copy_after``."""
     scripts: LifetimeScripts = LifetimeScripts()
     namespaces: Namespaces = Namespaces()
     virtual_servers: int = 0

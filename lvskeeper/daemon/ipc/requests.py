@@ -46,6 +46,11 @@ class GetServed(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=Tru
 
 
 @final
+class CopyYoung(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """IPVS process: copy all connections to the peer before a move; return how many were young."""
+
+
+@final
 class Withdraw(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
     """IPVS process: remove the announced addresses before a stop, and return their number."""
 
@@ -178,6 +183,7 @@ RoleQuestion: TypeAlias = (
     | GetReadiness
     | OrderHandover
     | Withdraw
+    | CopyYoung
 )
 """Requests that a role handles."""
 Question: TypeAlias = RoleQuestion | ReadEvents | WriteRecording | Reload | Confirm | GetFiles

@@ -239,6 +239,8 @@ class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
     socket: str = ""
     hold: float = 3.0
     """Seconds after a take-over in which packets without a connection are queued; 0 for none."""
+    copy_after: float = 0.0
+    """Seconds that a TCP connection must last before it is copied."""
     tracks: bool = True
     """Whether any service needs conntrackd; DR and TUN services need only IPVS's sync daemon."""
     direct: bool = False

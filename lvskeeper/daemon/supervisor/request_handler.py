@@ -1,6 +1,7 @@
 """Answers the requests of the control socket, from the supervisor's own data and from the roles."""
 
 import asyncio
+import contextlib
 import os
 import time
 from pathlib import Path
@@ -13,6 +14,7 @@ from lvskeeper.daemon.ipc.channel import Readiness
 from lvskeeper.daemon.ipc.requests import (
     NOTHING,
     Confirm,
+    CopyYoung,
     Deny,
     GetFiles,
     GetHandover,
@@ -148,14 +150,10 @@ class RequestHandler:
                     self._reloads.confirm()
                     self._emit(events.ReloadConfirmed(request.by))
                     return Response(request.number)
-                case (
-                    ReadEvents()
-                    | WriteRecording()
-                    | GetRecording()
-                    | GetServed()
-                    | GetReadiness()
-                    | Withdraw()
-                ):
+                case GetRecording() | GetServed() | GetReadiness() | Withdraw() | CopyYoung():
+                    problem = Problem("bad_request", "only the supervisor asks a role for this")
+                    return Response(request.number, problem=problem)
+                case ReadEvents() | WriteRecording():
                     found = await self._answer_from_history(request.question, request.by)
                     return Response(request.number, msgspec.Raw(msgspec.json.encode(found)))
                 case _:
@@ -164,9 +162,7 @@ class RequestHandler:
             return Response(request.number, problem=error.problem)
 
     async def _answer_from_history(
-        self,
-        question: ReadEvents | WriteRecording | GetRecording | GetServed | GetReadiness | Withdraw,
-        by: str,
+        self, question: ReadEvents | WriteRecording, by: str
     ) -> EventsView | RecordingView:
         match question:
             case ReadEvents():
@@ -175,15 +171,21 @@ class RequestHandler:
                 path = await self.flight_recorder.write(f"requested by {by or 'an unknown user'}")
                 self.flight_recorder.share(path)
                 return RecordingView(str(path))
-            case GetRecording() | GetServed() | GetReadiness() | Withdraw():
-                raise RequestError("bad_request", "only the supervisor asks a role for this")
             case _:
                 assert_never(question)
+
+    async def copy_young_connections(self) -> None:
+        """Have the connections copied that ``copy_after`` holds back; a move goes on regardless."""
+        if self._reloads.running and self._reloads.running.delays_copies:
+            with contextlib.suppress(RequestError):
+                await self.query_role(self._role_manager.director, CopyYoung())
 
     async def _handover(self, question: GetHandover | OrderHandover, by: str) -> Response:
         """Return the answer of the IPVS process if it announces addresses, or else the router's."""
         director, router = self._role_manager.director, self._role_manager.router
         running = self._reloads.running
+        if isinstance(question, OrderHandover) and not question.cancel:
+            await self.copy_young_connections()
         named = isinstance(question, OrderHandover) and bool(question.instances)
         if named or (router.spec != NOTHING and not (running and running.announces)):
             return await self.query_role(router, question, by, ORDER_TIMEOUT)

@@ -184,6 +184,7 @@ class Supervisor:
                 status = await self._unless_stopped(self._start(started))
                 if status is None or status is ExitStatus.OK:
                     await self._serve()
+                    await self._request_handler.copy_young_connections()
                     keeps_services = self._keeps_services()
                     if not keeps_services:
                         await self._withdraw()

@@ -128,7 +128,7 @@ class ConntrackClient:
             message = request(CT_GET_STATS_CPU, NLM_F_DUMP, sequence)
             processors = [_numbers(*part) for part in self._channel.dump(message, sequence)]
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("counters", error)
+            refuse("counters", error)
         failed, dropped, early = (
             sum(counters.get(kind, 0) for counters in processors)
             for kind in (STATS_INSERT_FAILED, STATS_DROP, STATS_EARLY_DROP)
@@ -158,7 +158,7 @@ class ConntrackClient:
                     self._channel.close()  # discard the rest of the dump
                     return limit
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
         return found
 
     def forget(self, protocol: Protocol, service: DestKey, server: DestKey) -> int:
@@ -172,7 +172,7 @@ class ConntrackClient:
             matching = map(identity_of, self._leading_to(protocol, service, server))
             return sum(self._change(CT_DELETE, body, family) for body in list(matching))
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
 
     def forget_untranslated(self, services: AbstractSet[ServiceKey]) -> int:
         """Delete the unanswered entries of *services* without source NAT; return how many.
@@ -194,7 +194,7 @@ class ConntrackClient:
                         stale.append(identity_of(found))
                 deleted += sum(self._change(CT_DELETE, body, family) for body in stale)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
         return deleted
 
     def forget_unanswered(self, client: DestKey, service: DestKey | None, server: DestKey) -> None:
@@ -216,7 +216,7 @@ class ConntrackClient:
                     self._change(CT_DELETE, identity_of(found), family)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             if not (isinstance(error, NetlinkError) and error.number == errno.ENOENT):
-                _refuse("connections", error)
+                refuse("connections", error)
 
     def mark_ended(self) -> Iterator[None]:
         """Let a new SYN replace each ended TCP connection with destination NAT.
@@ -238,7 +238,7 @@ class ConntrackClient:
                     self._change(CT_NEW, identity + change, family)
                     yield
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
 
     def translated(self, *, only_copies: bool) -> Iterator[Translated]:
         """Yield the translated entries, except unfinished handshakes. It walks the whole table."""
@@ -254,7 +254,7 @@ class ConntrackClient:
                     ):
                         yield entry
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
 
     def forget_one(self, protocol: Protocol, client: DestKey, service: DestKey) -> None:
         """Delete the entry of a connection, if it still exists."""
@@ -263,7 +263,7 @@ class ConntrackClient:
         try:
             self._change(CT_DELETE, key, family)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
 
     def clients_of(self, protocol: Protocol, service: DestKey, server: DestKey) -> list[DestKey]:
         """Return the clients of *service* that *server* serves; see :meth:`forget`."""
@@ -274,7 +274,7 @@ class ConntrackClient:
                 for found in self._leading_to(protocol, service, server)
             ]
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
 
     def served_by(self, address: Address) -> Iterator[Tracked]:
         """Yield the entries whose replies come from *address*; see :meth:`count`."""
@@ -289,7 +289,7 @@ class ConntrackClient:
                     timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
                     yield Tracked(protocol, destination, server, timeout)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
-            _refuse("connections", error)
+            refuse("connections", error)
 
     def _leading_to(
         self, protocol: Protocol, service: DestKey, server: DestKey
@@ -349,6 +349,11 @@ def _tcp_info(found: Mapping[int, bytes]) -> Mapping[int, bytes]:
         inner = found.get(kind, b"")
         found = attributes(inner, 0, len(inner))
     return found
+
+
+def is_open(found: Mapping[int, bytes]) -> bool:
+    """Return whether an entry is a TCP connection between its handshake and its end."""
+    return _tcp_info(found).get(TCP_STATE) not in {None, *TCP_OPENING, *TCP_ENDED}
 
 
 def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
@@ -462,7 +467,8 @@ def _numbers(data: bytes, start: int, end: int) -> dict[int, int]:
     return {kind: int.from_bytes(value, "big") for kind, value in found.items()}
 
 
-def _refuse(what: str, error: Exception) -> NoReturn:
+def refuse(what: str, error: Exception) -> NoReturn:
+    """Raise the :class:`OperatorError` for a failed request."""
     reason = error.args[0] if error.args else str(error)
     hint = ""
     if isinstance(error, NetlinkError) and error.number in (errno.EINVAL, errno.EOPNOTSUPP):

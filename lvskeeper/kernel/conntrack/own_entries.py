@@ -80,7 +80,7 @@ class OwnEntries:
         ]
         self._channel.close()  # discard the rest of the dump
         others = [
-            (family, entry) for family, entry in found if _flow_of(family, entry) not in spared
+            (family, entry) for family, entry in found if flow_of(family, entry) not in spared
         ]
         if not others:
             return False
@@ -103,7 +103,8 @@ class OwnEntries:
         }
 
 
-def _flow_of(family: Family, entry: dict[int, bytes]) -> Flow:
+def flow_of(family: Family, entry: dict[int, bytes]) -> Flow:
+    """Return the original direction of an *entry* in a dump."""
     source, target, protocol = ct.ends_of(entry.get(ct.TUPLE_ORIGINAL, b""), family)
     ports = (source.port, target.port) if protocol in {Protocol.TCP, Protocol.UDP} else ()
     return Flow(source.address, target.address, protocol, ports)

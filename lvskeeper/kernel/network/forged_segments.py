@@ -17,6 +17,7 @@ GROUP: Final = 100
 GROUP_INTERVAL: Final = 0.01
 """Seconds between two groups."""
 
+_LOOPBACK: Final = DestKey(Address(bytes((127, 0, 0, 1))), 0)
 _HEADER_INCLUDED: Final = {
     4: (socket.AF_INET, socket.IPPROTO_IP, socket.IP_HDRINCL),
     16: (socket.AF_INET6, socket.IPPROTO_IPV6, 36),  # IPV6_HDRINCL
@@ -45,6 +46,12 @@ def close_in_ipvs(connections: Iterable[tuple[DestKey, DestKey]]) -> None:
     with _sender(FIN_MARK) as send:
         for client, source in connections:
             send(bare_segment(source, client, FIN), client.address)
+
+
+def signal_table(mark: int) -> None:
+    """Send a FIN with *mark* to this machine, for a rule that notes it and drops it."""
+    with _sender(mark) as send:
+        send(bare_segment(_LOOPBACK, _LOOPBACK, FIN), _LOOPBACK.address)
 
 
 @contextlib.contextmanager

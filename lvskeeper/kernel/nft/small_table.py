@@ -42,10 +42,12 @@ class SmallTable:
             else:
                 self._write(text)
 
-    def restore(self) -> None:
-        """Undo a flush of the ruleset, or the loading of a saved copy."""
+    def restore(self) -> bool:
+        """Undo a flush of the ruleset, or the loading of a saved copy; return whether it did."""
         with self._lock:
+            before = self._written
             self._write(self._text)
+            return self._written != before
 
     def _is_intact(self) -> bool:
         found = self._fingerprint()

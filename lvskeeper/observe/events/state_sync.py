@@ -72,8 +72,8 @@ class StateSyncProblem(Event, frozen=True):
     NAME: ClassVar = "state_sync_troubled"
     LEVEL: ClassVar = Level.WARNING
     CURE: ClassVar = (
-        "If `overruns` grows, use a faster CPU. If `refused` grows, set the same nf_conntrack_max"
-        " on both directors."
+        "If `overruns` grows, leave out short connections with `copy_after 1` in `state_sync`, or"
+        " use a faster CPU. If `refused` grows, set the same nf_conntrack_max on both directors."
     )
     refused: Annotated[int, "connections of the peer that this kernel refused since the last event"]
     overruns: Annotated[

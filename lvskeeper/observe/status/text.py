@@ -500,10 +500,12 @@ def state_sync_section(snapshot: Snapshot, now: float, *, wide: bool = False) ->
     head: tuple[str, ...] = (
         "KEEPS", "PEER", "OWN", "FROM PEER", "BEHIND", "REFUSED", "ERRORS", "DR, TUN",
     )  # fmt: skip
-    if wide:
-        head += ("LINK", "SERVES", "SENT", "RECEIVED", "LOST", "OVERRUNS", "IPVS")
     director = snapshot.director
     sync = director.state_sync if director else None
+    if sync is not None and sync.copy_after:
+        head += ("TOO YOUNG",)
+    if wide:
+        head += ("LINK", "SERVES", "SENT", "RECEIVED", "LOST", "OVERRUNS", "IPVS")
     rows: list[list[str]] = []
     if sync is not None:
         numbers = (
@@ -511,6 +513,8 @@ def state_sync_section(snapshot: Snapshot, now: float, *, wide: bool = False) ->
             _connections_past_director(snapshot),
         )  # fmt: skip
         row = [_whether(sync.keeps), _whether(sync.peer, "up", "silent"), *map(str, numbers)]
+        if sync.copy_after:
+            row.append(f"{sync.too_young} below {sync.copy_after:g} s")
         if wide:
             counts = map(str, (sync.sent, sync.received, sync.lost, sync.overruns))
             row += [sync.link, _whether(sync.active), *counts, sync.ipvs]

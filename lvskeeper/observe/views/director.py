@@ -395,6 +395,10 @@ class StateSyncView(Struct, frozen=True):
     """Times that the kernel's events came too fast for conntrackd."""
     ipvs: str
     """Mode of the IPVS sync daemon: master, backup, both or none."""
+    copy_after: float = 0.0
+    """Seconds that a TCP connection must last before it is copied."""
+    too_young: int = 0
+    """Open connections that are not copied yet; a crash would cut them."""
 
 
 @final

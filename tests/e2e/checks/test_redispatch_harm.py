@@ -22,9 +22,10 @@ from support.traffic.redispatch_scenarios import (
     serving_farm,
 )
 
+from lvskeeper.core.fullnat.timed_sets import MAX_ELEMENTS
 from lvskeeper.core.ipvs.segments import bare_segment
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.core.redispatch.rules import ALIVE_TIMEOUT, MAX_ELEMENTS, TABLE
+from lvskeeper.core.redispatch.rules import ALIVE_TIMEOUT, TABLE
 from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.units import parse_address
 

@@ -6,30 +6,26 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, TypeAlias, final
 
+from lvskeeper.core.fullnat.timed_sets import CLOCK_TOLERANCE
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.paths import Handshake, Method, Path
 from lvskeeper.core.redispatch.probe_state import MIN_ANSWER_TIMEOUT
-from lvskeeper.core.redispatch.rules import ALIVE_TIMEOUT, PENDING_TIMEOUT, TABLE
+from lvskeeper.core.redispatch.rules import ALIVE_TIMEOUT, FIN_MARK, PENDING_TIMEOUT, TABLE
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.network.forged_segments import close_in_ipvs, nudge
+from lvskeeper.kernel.network.forged_segments import close_in_ipvs, nudge, signal_table
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.kernel_names import numbered
-from lvskeeper.units import Address
 
 MAX_SAMPLE: Final = 200
 """Elements of each set that a regular poll reads. A flood, or far clients of DR, make more."""
 NUDGE_INTERVAL: Final = 0.6
 """Seconds between two nudges of a client. They get lost, and Linux answers only two a second."""
-CLOCK_TOLERANCE: Final = 0.05
-"""Seconds. The kernel counts in ticks, and leaves an answered element a last one."""
 
 Waiting: TypeAlias = dict[Handshake, float]
 """When the last SYN of each handshake was sent."""
 Services: TypeAlias = Mapping[Handshake, Sequence[DestKey]]
 """The services that each handshake may belong to; none if its path shows no VIP."""
-
-_LOOPBACK: Final = DestKey(Address(bytes((127, 0, 0, 1))), 0)
 
 
 @final
@@ -71,7 +67,7 @@ class WaitingClients:
         """Let the table go on hiding refusals from clients of SYN cookies."""
         if (now := time.monotonic()) - self._signalled > ALIVE_TIMEOUT / 4:
             self._signalled = now
-            close_in_ipvs([(_LOOPBACK, _LOOPBACK)])
+            signal_table(FIN_MARK)
 
     def was_moved(self, handshake: Handshake, sent: float) -> bool:
         """Return whether *handshake* was moved after its last SYN.

@@ -32,6 +32,7 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
+from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.conntrack import conntrackd as kernel
@@ -51,6 +52,7 @@ TRANSFER_TIMEOUT: Final = 10.0
 """Longest time in seconds that a role change waits for a running transfer to end."""
 ERROR_REPORT_INTERVAL: Final = 60.0
 """Seconds between two reports of errors."""
+SKIP_SHORT_ONES: Final = "`copy_after 1` in `state_sync` would leave out short connections"
 
 
 @final
@@ -61,6 +63,7 @@ class ConntrackSync(Component):
         self,
         director: Director,
         ipvs: IpvsSync,
+        young: YoungConnections,
         *,
         held: Callable[[], Held | None],
         start: Starter = kernel.start,
@@ -69,6 +72,7 @@ class ConntrackSync(Component):
         """*ipvs* manages the sync daemons of IPVS, *held* reads the counters of held packets."""
         super().__init__(director)
         self._ipvs = ipvs
+        self._young = young
         self._holds = TakeoverHoldReport(self._emit, held)
         self._process = ConntrackdProcess(self._emit, director.run_dir, start, spare_dir)
         self._polling = asyncio.Lock()
@@ -100,6 +104,13 @@ class ConntrackSync(Component):
     @property
     def _running(self) -> bool:
         return self._process.state is State.RUNNING
+
+    @property
+    def sends(self) -> bool:
+        """Whether conntrackd sends this director's connections, and will go on with that."""
+        if self._spec is None or not self._running:
+            return False
+        return ExchangeRole.BACKUP not in {self._process.part, self._part(self._spec)}
 
     @property
     def has_connections(self) -> bool:
@@ -181,6 +192,8 @@ class ConntrackSync(Component):
         # conntrackd's counters alone are inexact: some entries arrive as updates, and some expire.
         # But they are an upper limit, which matters if the kernel's table has only this machine's
         # own connections.
+        if self._spec and self._spec.copy_after and self._process.part is ExchangeRole.MASTER:
+            return 0  # the others are short connections of its own
         own = 0 if self._active is False else self._figures.own
         return max(min(entries() - own - self._sentinel.placed, self._received), 0)
 
@@ -192,6 +205,7 @@ class ConntrackSync(Component):
         """
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
+            self._young.resume()
         if (active, others) != (self._active, self._others):
             self._role_changed |= active is not self._active
             # The first role is no take-over: this director has served all the time.
@@ -288,6 +302,7 @@ class ConntrackSync(Component):
             unsynced=self._ipvs.lacking,
             tracks=spec.tracks,
             direct=self._ipvs.reaches_peer if spec.direct else True,
+            delayed=self._young.is_late,
             entries=entries(),
         )
         if not self._outlook.on_poll(facts, now):
@@ -301,8 +316,11 @@ class ConntrackSync(Component):
         return "; ".join(self._describe_risks(risks))
 
     def _describe_risks(self, risks: Iterable[Risk]) -> Iterator[str]:
+        details = {Risk.ABSENT: self._process.reason, Risk.UNREACHED: self._ipvs.way}
+        if self._spec and not self._spec.copy_after:
+            details |= dict.fromkeys((Risk.BEHIND, Risk.OVERRUN), SKIP_SHORT_ONES)
         for risk in risks:
-            detail = {Risk.ABSENT: self._process.reason, Risk.UNREACHED: self._ipvs.way}.get(risk)
+            detail = details.get(risk)
             yield f"{risk}: {detail}" if detail else str(risk)
 
     @override
@@ -339,6 +357,10 @@ class ConntrackSync(Component):
 
     async def _follow_part(self, spec: StateSyncSpec, now: float) -> None:
         part = self._part(spec)
+        if part is ExchangeRole.BACKUP and part is not self._process.part:
+            # The peer holds their packets meanwhile. A failure must not delay the change.
+            with contextlib.suppress(OperatorError):
+                await self._young.copy_all()
         if spec.external:
             self._process.part = part
             # An external conntrackd has the administrator's filter, so the only way to stop it from

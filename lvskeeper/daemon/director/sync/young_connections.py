@@ -1,0 +1,200 @@
+"""Has conntrackd copy the connections that have lasted for ``copy_after``.
+
+:mod:`lvskeeper.core.fullnat.copy_delay` explains how.
+"""
+
+import asyncio
+import contextlib
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice, takewhile
+from math import inf
+from struct import unpack
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from lvskeeper.core.fullnat import copy_delay
+from lvskeeper.core.fullnat.copy_delay import Sweeps
+from lvskeeper.core.fullnat.timed_sets import ALIVE, CLOCK_TOLERANCE
+from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.conntrack.labels import MAX_BATCH, Label
+from lvskeeper.kernel.network.forged_segments import signal_table
+from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.own_flows import Flow
+from lvskeeper.kernel.nft.small_table import SmallTable
+from lvskeeper.kernel_names import numbered
+from lvskeeper.observe.views.director import IpvsProcessView
+from lvskeeper.typing_compat import override
+
+SHARE: Final = 0.5
+"""A slow sweep lengthens the next pause, until the lease lapses and the set gets no more."""
+MOVE_TIMEOUT: Final = 10.0
+"""Seconds for which new connections are copied at once, when a move is announced."""
+MAX_LAST_SWEEPS: Final = 5
+"""Before a move, sweeps are repeated until one finds nothing, because a reading can miss some."""
+BATCH_INTERVAL: Final = 0.004
+"""Seconds that conntrackd needs to send a batch; its socket overflows if more come for long."""
+SEARCH_INTERVAL: Final = 1.0
+"""Least seconds between two searches of the whole table."""
+
+
+@final
+class YoungConnections(Component):
+    """Keeps the table of ``copy_after``, and sweeps its set."""
+
+    def __init__(self, director: Director, may_wait: Callable[[], bool]) -> None:
+        """*may_wait* says whether conntrackd sends, and this director expects to keep serving."""
+        super().__init__(director)
+        self._may_wait = may_wait
+        self._table = SmallTable(copy_delay.TABLE, "note young connections for `copy_after`")
+        self._sweeps: Sweeps | None = None
+        self._sweeping = asyncio.Lock()
+        self._changed = asyncio.Event()
+        self._moves_until = -inf
+        self._has_missed = asyncio.Event()
+        self._searches = False
+
+    @property
+    def is_late(self) -> bool:
+        """Whether connections that are old enough may have no copy."""
+        is_late = self._sweeps is not None and self._sweeps.is_late(time.monotonic())
+        return is_late or self._searches or self._has_missed.is_set()
+
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        sync = spec.state_sync
+        delay = sync.copy_after if sync and sync.tracks else 0.0
+        if delay == (self._sweeps.delay if self._sweeps else 0.0):
+            return
+        await self.copy_all()
+        async with self._sweeping:
+            await asyncio.to_thread(self._table.write, copy_delay.render(delay) if delay else "")
+            self._sweeps, self._moves_until = Sweeps(delay) if delay else None, -inf
+        self._changed.set()
+
+    @override
+    async def check_tables(self) -> None:
+        was_replaced = await asyncio.to_thread(self._table.restore)
+        if was_replaced and self._sweeps and not self._sweeps.is_idle:
+            self._has_missed.set()
+
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("young connections", self._sweep, share=SHARE, wait=self._wait_for_sweep)
+        yield Job(
+            "missed connections", self._search, SEARCH_INTERVAL, SHARE, wait=self._has_missed.wait
+        )
+
+    async def copy_all(self) -> int:
+        """Copy the young connections before a move, and new ones at once; return how many."""
+        self._moves_until = time.monotonic() + MOVE_TIMEOUT
+        total = 0
+        for _ in range(MAX_LAST_SWEEPS):
+            total += (count := await self._sweep())
+            if not count:
+                break
+        return total
+
+    def resume(self) -> None:
+        """Let new connections wait again, because this director has become master."""
+        self._moves_until = -inf
+
+    @override
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
+        sweeps, sync = self._sweeps, view.state_sync
+        if sweeps is None or sync is None:
+            return view
+        ages, _ = await asyncio.to_thread(_read, sweeps.delay)
+        young = len(sweeps.waiting(ages, time.monotonic()))
+        return replace(view, state_sync=replace(sync, copy_after=sweeps.delay, too_young=young))
+
+    async def _wait_for_sweep(self) -> None:
+        interval = self._sweeps.delay / copy_delay.SWEEPS if self._sweeps else None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(interval):
+                await self._changed.wait()
+        self._changed.clear()
+
+    async def _sweep(self) -> int:
+        """Renew or end the lease, and copy the connections that are due; return how many."""
+        async with self._sweeping:
+            sweeps = self._sweeps
+            waits = self._may_wait() and time.monotonic() >= self._moves_until
+            if sweeps is None or (sweeps.is_idle and not waits):
+                return 0
+            if sweeps.is_late(time.monotonic()):
+                self._has_missed.set()
+            count, has_lease = await asyncio.to_thread(_sweep, sweeps, waits=waits)
+        if waits and not has_lease and not await asyncio.to_thread(self._table.restore):
+            raise OperatorError(
+                "`copy_after` has no effect: this machine cannot send a segment to 127.0.0.1",
+                status=ExitStatus.KERNEL,
+                hint="Bring `lo` up, and let the firewall accept all output on it.",
+            )
+        if waits and not has_lease:
+            self._has_missed.set()
+        return count
+
+    async def _search(self) -> None:
+        """Copy the connections whose elements have expired unread, or were lost with the table."""
+        self._has_missed.clear()
+        cancelled, self._searches = threading.Event(), True
+        try:
+            await asyncio.to_thread(_search, cancelled)
+        except BaseException:
+            cancelled.set()
+            self._has_missed.set()
+            raise
+        finally:
+            self._searches = False
+
+
+def _read(delay: float) -> tuple[dict[bytes, float], bool]:
+    """Return the age of each element, and whether the lease is in force."""
+    lifetime = copy_delay.LIFETIME * delay
+    with TableReader(numbered(copy_delay.TABLE)) as table:
+        has_lease = any(lease.seconds_left > CLOCK_TOLERANCE for lease in table.elements(ALIVE))
+        ages = {
+            element.key: lifetime - left
+            for name in copy_delay.SETS.values()
+            for element in table.elements(name)
+            if (left := element.seconds_left) > CLOCK_TOLERANCE
+        }
+    return ages, has_lease
+
+
+def _sweep(sweeps: Sweeps, *, waits: bool) -> tuple[int, bool]:
+    signal_table(copy_delay.RENEW_MARK if waits else copy_delay.REVOKE_MARK)
+    if not waits:
+        time.sleep(CLOCK_TOLERANCE)  # until the lease has ended
+    ages, has_lease = _read(sweeps.delay)
+    min_age = sweeps.delay if waits else -inf
+    waiting = sweeps.waiting(ages, time.monotonic())
+    due = [key for key, age in waiting.items() if age >= min_age]
+    _copy(map(_flow, due))
+    sweeps.note(due, time.monotonic(), goes_on=has_lease or bool(ages))
+    return len(due), has_lease
+
+
+def _search(cancelled: threading.Event) -> None:
+    with contextlib.closing(Label(copy_delay.COPIED)) as label:
+        _copy(filter(None, takewhile(lambda _: not cancelled.is_set(), label.search())))
+
+
+def _copy(flows: Iterable[Flow]) -> None:
+    rest = iter(flows)
+    with contextlib.closing(Label(copy_delay.COPIED)) as label:
+        while batch := list(islice(rest, MAX_BATCH)):
+            label.add(batch)
+            time.sleep(BATCH_INTERVAL)
+
+
+def _flow(key: bytes) -> Flow:
+    size = (len(key) - 8) // 2
+    client, service, *ports = unpack(f"!{size}s{size}sH2xH2x", key)
+    return Flow(client, service, Protocol.TCP, tuple(ports))
