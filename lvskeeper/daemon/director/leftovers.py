@@ -15,6 +15,8 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.device_programs import detach, own_hooks
 from lvskeeper.kernel.bpf.libbpf import is_bpf_file_system
 from lvskeeper.kernel.bpf.objects import Hook
+from lvskeeper.kernel.network.neighbour_table import NeighbourTable
+from lvskeeper.kernel.nft import own_flows
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import lasting_tables
 from lvskeeper.kernel.system.safe_paths import held, remove
@@ -52,6 +54,9 @@ async def remove_leftovers(found: Leftovers, run_dir: Path) -> None:
     for hook, devices in found.hooks.items():
         await asyncio.to_thread(detach, hook, devices)
     _unpin(run_dir / "bpf")
+    if numbered(own_flows.TABLE) in found.tables:
+        with contextlib.closing(NeighbourTable()) as neighbours:
+            await asyncio.to_thread(neighbours.release_all)
     if found.tables:
         with contextlib.closing(Nft(None)) as nft:
             # After "add", "delete" succeeds whether the table is still there or not

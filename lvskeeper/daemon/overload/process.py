@@ -21,7 +21,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack.own_entries import OwnEntries
 from lvskeeper.kernel.conntrack.table_size import entries, entry_limit
 from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
-from lvskeeper.kernel.network.neighbour_table import Neighbour, NeighbourTable
+from lvskeeper.kernel.network.neighbour_table import NeighbourTable
 from lvskeeper.kernel.nft import own_flows
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.own_flows import Flow
@@ -49,6 +49,7 @@ class Reservations:
     def __init__(self, packets: Collection[OwnPackets]) -> None:
         self._packets = packets
         self._servers = {kind.port for kind in packets if kind.protocol == Protocol.TCP}
+        self._peers = {kind.address for kind in packets if kind.protocol == Protocol.TCP}
         self._table = SmallTable(own_flows.TABLE, "note the packets of peers")
         self._reader = TableReader(numbered(own_flows.TABLE))
         self._entries, self._neighbours = OwnEntries(), NeighbourTable()
@@ -57,7 +58,6 @@ class Reservations:
         self._text = ""
         self._written_at = self._restored_at = -inf
         self._replaced: deque[float] = deque([-inf] * MAX_REPLACED, MAX_REPLACED)
-        self._reserved: set[Neighbour] = set()
 
     def turn(self, tables: Collection[str], now: float) -> None:
         """Reserve the entries that recent flows need in the full *tables*."""
@@ -75,26 +75,33 @@ class Reservations:
         if NEIGHBOURS in tables:
             for hop in own_flows.read_next_hops(self._reader):
                 is_host = len(hop.address) == 16 and hop.address[0] != 0xFF
-                wanted = (hop.solicited, hop) if is_host else (hop,)
-                self._reserved.update(filter(self._neighbours.reserve, wanted))
+                for neighbour in (hop.solicited, hop) if is_host else (hop,):
+                    self._neighbours.reserve(neighbour)
 
     def close(self) -> None:
-        """Remove the table. Entries of connection tracking end by their timeouts."""
-        for neighbour in self._reserved:
-            self._neighbours.release(neighbour)
+        """Undo all, also what a killed process left. Conntrack entries end by their timeouts."""
+        self._neighbours.release_all()
         self._entries.close()
         self._neighbours.close()
         self._table.write("")
 
     def _secure_flows(self, now: float) -> frozenset[Flow]:
         """Reserve a conntrack entry for each recent flow; return the flows that get none."""
-        flows = frozenset(map(self._original, own_flows.read_flows(self._reader)))
+        seen = frozenset(own_flows.read_flows(self._reader))
+        flows = frozenset(map(self._original, seen))
+        living = {flow.source for flow in seen if flow.protocol == Protocol.TCP}
         self._checked = {flow: self._checked.get(flow, -inf) for flow in flows}
         untracked = set(self._untracked & flows)
         for flow, checked in self._checked.items():
             if flow not in untracked or now - checked >= RECHECK_INTERVAL:
                 self._checked[flow] = now
-                if self._entries.secure(flow) or self._make_room(flow, flows, now):
+                # Each call has a new port, so calls to a dead peer would evict without end.
+                is_in_vain = (
+                    flow.protocol == Protocol.TCP and flow.destination in self._peers - living
+                )
+                if self._entries.secure(flow) or (
+                    not is_in_vain and self._make_room(flow, flows, now)
+                ):
                     untracked.discard(flow)
                 else:
                     untracked.add(flow)

@@ -13,7 +13,10 @@ from lvskeeper.daemon.runtime.fork import describe_status, end_child, fork_child
 from lvskeeper.daemon.runtime.time_slice import in_step
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.nft.dumps import lasting_tables
+from lvskeeper.kernel.nft.own_flows import TABLE
 from lvskeeper.kernel.system.namespace import inside_ipvs_namespace, ipvs_namespace
+from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
@@ -51,10 +54,15 @@ class OverloadWatch:
 
     async def _watch(self, namespace: str | None, packets: tuple[OwnPackets, ...]) -> None:
         tables, backoff, reported = FullTables(), Backoff(1.0, 60.0, stable_after=60.0), ""
+        may_be_left = True
         while True:
-            began, full = time.monotonic(), []
+            began, full, is_left = time.monotonic(), [], False
             with contextlib.suppress(OperatorError, OSError), inside_ipvs_namespace(namespace):
                 full = tables.poll(began)
+                is_left = may_be_left and not full and numbered(TABLE) in lasting_tables()
+            may_be_left = bool(full)
+            if is_left:  # by a killed process; with room in the tables, a new one only cleans up
+                await self._run(packets, tables, of_ipvs=namespace is not None)
             if not full:
                 reported = ""
                 await asyncio.sleep(in_step(INTERVAL, began))

@@ -356,6 +356,11 @@ def is_open(found: Mapping[int, bytes]) -> bool:
     return _tcp_info(found).get(TCP_STATE) not in {None, *TCP_OPENING, *TCP_ENDED}
 
 
+def has_ended(found: Mapping[int, bytes]) -> bool:
+    """Return whether an entry is a TCP connection that is closed or reset."""
+    return _tcp_info(found).get(TCP_STATE) in TCP_ENDED
+
+
 def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
     info = _tcp_info(found)
     return info.get(TCP_STATE) in TCP_ENDED and not info[TCP_FLAGS_ORIGINAL][0] & CLOSE_INIT

@@ -13,10 +13,12 @@ from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NESTED, attributes, open_netfilter_socket, request
 from lvskeeper.kernel.nft.own_flows import Flow
-from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, attribute, messages
+from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, attribute
 
 FIRST_TIMEOUT: Final = 10
 """Seconds that a new entry waits for its first packet."""
+MAX_CANDIDATES: Final = 1000
+"""Entries that one eviction reads, which takes about 30 ms."""
 
 _ASSURED, _CONFIRMED = 1 << 2, 1 << 3
 """``IPS_ASSURED`` and ``IPS_CONFIRMED``."""
@@ -67,21 +69,20 @@ class OwnEntries:
     def replace_other(self, flow: Flow, spared: frozenset[Flow]) -> bool:
         """Evict an entry and create one for *flow* in one send; return whether *flow* has one.
 
-        The victim is the entry that expires first in the first datagram of the dump, except for the
-        flows in *spared*.
+        The victim is an ended TCP connection at the start of the dump, or else the entry there that
+        expires first. It is none of the flows in *spared*.
         """
         sequence = self._channel.sequence()
-        dump = self._channel.stream(request(ct.CT_GET, NLM_F_DUMP, sequence), sequence)
-        found = [
-            (Family(data[start + FIRST - 4]), attributes(data, start + FIRST, end))
-            for data in islice(dump, 1)
-            for kind, _, start, end in messages(data)
-            if kind == ct.CT_NEW
-        ]
+        dump = self._channel.stream_parts(request(ct.CT_GET, NLM_F_DUMP, sequence), sequence)
+        others = []
+        for data, start, end in islice(dump, MAX_CANDIDATES):
+            family, entry = Family(data[start + FIRST - 4]), attributes(data, start + FIRST, end)
+            if ct.has_ended(entry):
+                others = [(family, entry)]
+                break
+            if flow_of(family, entry) not in spared:
+                others.append((family, entry))
         self._channel.close()  # discard the rest of the dump
-        others = [
-            (family, entry) for family, entry in found if flow_of(family, entry) not in spared
-        ]
         if not others:
             return False
         family, victim = min(others, key=lambda other: other[1].get(ct.ENTRY_TIMEOUT, b""))

@@ -41,7 +41,9 @@ _TABLE: Final = Struct("=B3x")
 """``struct ndtmsg``: the family."""
 _ENTRY: Final = Struct("=B3xiHBx")
 """``struct ndmsg``: family, device, state, flags."""
-_STATISTICS, _DESTINATION, _DEVICE = 7, 1, 8
+_STATISTICS, _DESTINATION, _DEVICE, _PROTOCOL = 7, 1, 8, 12
+_OWN_PROTOCOL: Final = b"\x4c"
+"""Marks the reserved entries, as ``proto 76``, so that a later process finds them."""
 _OVERFLOWS: Final = Struct("=80xQ")
 """``table_fulls`` of ``struct ndt_stats``."""
 _UNRESOLVED: Final = 0x01 | 0x20
@@ -109,6 +111,16 @@ def _resolved(parts: Iterable[Part], device: int) -> Iterator[tuple[bool, Addres
                     yield not state & _REACHABLE, Address(data[first:last])
 
 
+def _reserved(parts: Iterable[Part]) -> Iterator[Neighbour]:
+    for data, start, end in parts:
+        _, device, state, flags = _ENTRY.unpack_from(data, start + HEADER_SIZE)
+        if flags & _EXTERNAL and not state & _PERMANENT:
+            places = walk(data, start + HEADER_SIZE + _ENTRY.size, end)
+            found = {kind: data[first:last] for kind, first, last in places}
+            if found.get(_PROTOCOL) == _OWN_PROTOCOL:
+                yield Neighbour(Address(found[_DESTINATION]), device)
+
+
 @final
 class NeighbourTable:
     """Reserves single entries (Linux 5.0). Raises :class:`OperatorError` without a socket."""
@@ -127,20 +139,24 @@ class NeighbourTable:
         needs_group = len(neighbour.address) == 16 and found[0] & _UNRESOLVED
         return not needs_group or self._read(neighbour.solicited) is not None
 
-    def reserve(self, neighbour: Neighbour) -> bool:
-        """Exempt the entry of *neighbour* from the limit; return False if needless or refused.
+    def reserve(self, neighbour: Neighbour) -> None:
+        """Exempt the entry of *neighbour* from the limit, if the kernel can.
 
         The kernel never evicts an external entry, but resolves it like any other.
         """
         state, flags = self._read(neighbour) or (0, 0)
-        if state & _PERMANENT or flags & _EXTERNAL:
-            return False
-        return self._call(_NEW, NLM_F_ACK | NLM_F_CREATE, neighbour, _USE | _EXTERNAL) is not None
+        if not (state & _PERMANENT or flags & _EXTERNAL):
+            mark = attribute(_PROTOCOL, _OWN_PROTOCOL)
+            self._call(_NEW, NLM_F_ACK | NLM_F_CREATE, neighbour, _USE | _EXTERNAL, mark)
 
-    def release(self, neighbour: Neighbour) -> None:
-        """Undo :meth:`reserve`; the entry stays as an ordinary one."""
-        if (found := self._read(neighbour)) and not found[0] & _PERMANENT:
-            self._call(_NEW, NLM_F_ACK, neighbour, _USE)
+    def release_all(self) -> None:
+        """Undo every :meth:`reserve`, of any process; the entries stay as ordinary ones."""
+        with contextlib.suppress(NetlinkError, NetlinkLostError):
+            for family in _FAMILIES.values():
+                sequence, body = self._channel.sequence(), _ENTRY.pack(family, 0, 0, 0)
+                request = message(_GET, NLM_F_REQUEST | NLM_F_DUMP, sequence, body)
+                for neighbour in list(_reserved(self._channel.stream_parts(request, sequence))):
+                    self._call(_NEW, NLM_F_ACK, neighbour, _USE)
 
     def _read(self, neighbour: Neighbour) -> tuple[int, int] | None:
         """Return the state and the flags of an entry."""
@@ -149,13 +165,15 @@ class NeighbourTable:
             return state, flags
         return None
 
-    def _call(self, kind: int, how: int, neighbour: Neighbour, flags: int) -> list[Part] | None:
+    def _call(
+        self, kind: int, how: int, neighbour: Neighbour, flags: int, more: bytes = b""
+    ) -> list[Part] | None:
         """Return the answer; ``None`` if the kernel refuses."""
         address, device = neighbour
         body = _ENTRY.pack(_FAMILIES[len(address)], device, 0, flags)
         sequence = self._channel.sequence()
         request = message(
-            kind, NLM_F_REQUEST | how, sequence, body + attribute(_DESTINATION, address)
+            kind, NLM_F_REQUEST | how, sequence, body + attribute(_DESTINATION, address) + more
         )
         try:
             return self._channel.call(request, sequence)

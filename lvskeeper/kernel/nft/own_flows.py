@@ -89,6 +89,8 @@ def _of_family(size: int) -> Iterator[str]:
         yield f"set untracked{name} {{ type {types}; {_EXPIRING} }}"
         rules.append(f"meta l4proto {protocols} {key} @untracked{name} notrack;")
         rules.append(f"meta l4proto {protocols} update @seen{name} {{ {key} }};")
+    # A host whose daemon is down refuses each call, which is no sign of a peer.
+    rules.insert(-1, "tcp flags & rst == rst accept;")
     yield f"chain flow{size} {{ {' '.join(rules)} }}"
     yield f"set hops{size} {{ type {kind} . iface_index; {_NOTING} }}"
     noting = f"update @hops{size} {{ rt {family} nexthop . oif }}"

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import resource
 import signal
 import time
@@ -151,6 +152,45 @@ def test_all_packets_of_peers_pass_a_full_conntrack_table(pair, firewall):
         assert two.daemon.stop() == 0
     assert "lvskeeper" not in two.host.run(["nft", "list tables"]).stdout
     assert not two.daemon.noise
+
+
+@pytest.mark.parametrize("peer", ["refuses", "is silent"])
+def test_calls_to_a_dead_peer_evict_no_entry(pair, peer):
+    one, two = pair
+    one.host.run(["nft", TRACKING])
+    if peer == "is silent":
+        two.host.run(["nft", TRACKING.replace("ct state new accept", "tcp dport 7443 drop")])
+    one.start(master=True)
+    wait_for_states(one, "MASTER")
+
+    def calls():
+        listing = one.host.run(["nft", "list set inet lvskeeper_own untracked4_2"], check=False)
+        return set(re.findall(r"tcp \. (\d+) \. 7443", listing.stdout))
+
+    with full_table(one.host):
+        one.daemon.wait_for("kernel_table_full", tables="conntrack")
+        ports = set()
+        wait_until(lambda: ports.update(calls()) or len(ports) >= 2, pause=0.5)
+        listing = one.host.run(["conntrack", "-L", "-p", "tcp", "--dport", "7443"]).stdout
+        assert not any(f"sport={port} " in listing for port in ports)
+
+
+def test_a_new_daemon_removes_the_table_of_a_killed_one(pair):
+    one, _ = pair
+    one.host.run(["nft", TRACKING])
+    one.start(master=True)
+
+    def has_table():
+        return "lvskeeper_own" in one.host.run(["nft", "list tables"]).stdout
+
+    with full_table(one.host):
+        wait_until(has_table)
+        os.kill(process(one, "overload"), signal.SIGSTOP)  # or it would clean up
+        one.daemon.kill()
+    one.host.run(["conntrack", "-F"])
+    assert has_table()
+    one.start(master=True)
+    wait_until(lambda: not has_table())
 
 
 def test_a_backup_that_misses_adverts_by_a_full_table_leaves_the_master_alone(pair):

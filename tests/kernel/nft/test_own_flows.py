@@ -8,7 +8,7 @@ from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.kernel.conntrack.own_entries import OwnEntries
-from lvskeeper.kernel.network.neighbour_table import Neighbour
+from lvskeeper.kernel.network.neighbour_table import Neighbour, NeighbourTable
 from lvskeeper.kernel.nft import own_flows
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.own_flows import Flow
@@ -99,3 +99,30 @@ def test_an_entry_replaces_the_entry_with_the_least_time_left():
     tracked = run(LISTING)
     words = ("dport=1 ", "dport=2 ", "dport=3 ", "192.0.2.2", "3784")
     assert [word in tracked for word in words] == [True, False, True, True, True]
+
+
+@pytest.mark.usefixtures("packets")
+def test_an_ended_connection_is_replaced_before_any_open_one():
+    for port, state, seconds in ((1, "ESTABLISHED", 20), (2, "TIME_WAIT", 100)):
+        ends = f"-s 192.0.2.7 -d 192.0.2.8 --sport 9 --dport {port}"
+        run(f"conntrack -I -p tcp {ends} --state {state} -t {seconds}")
+    with contextlib.closing(OwnEntries()) as entries:
+        assert entries.replace_other(BFD, frozenset())
+    assert [state in run(LISTING) for state in ("ESTABLISHED", "TIME_WAIT")] == [True, False]
+
+
+@pytest.mark.usefixtures("packets")
+def test_a_later_process_releases_the_reserved_neighbours_and_no_others():
+    run("ip neighbour add 192.0.2.9 lladdr 02:00:00:00:00:09 dev eth0 nud stale extern_learn")
+    for address in (PEER4, PEER6):
+        with contextlib.closing(NeighbourTable()) as table:
+            table.reserve(Neighbour(address, socket.if_nametoindex("eth0")))
+
+    def external():
+        lines = run("ip neighbour show nud all").splitlines()
+        return {line.split()[0] for line in lines if "extern_learn" in line}
+
+    assert external() == {"192.0.2.2", "192.0.2.9", "2001:db8::1:99"}
+    with contextlib.closing(NeighbourTable()) as table:
+        table.release_all()
+    assert external() == {"192.0.2.9"}
