@@ -32,6 +32,7 @@ from bench import (
     lost_time,
     nft_elements,
     redispatch,
+    sync_cost,
     two_networks,
     vrrp_failover,
     vrrp_fast,
@@ -88,6 +89,7 @@ def long() -> int:
     status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=3600))
     status |= redispatch.main()
     status |= first_file.main()
+    status |= sync_cost.main()
     machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=3600)
     return status | run_where_ipvs_is([*module, "bench.counted"], machine)
 

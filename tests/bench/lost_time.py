@@ -83,6 +83,9 @@ class Outcome:
 class Side(ABC):
     """A pair of directors of one maker."""
 
+    DELAY = 0.0
+    """Seconds for which a connection must last before it is copied."""
+
     def __init__(self, site: SyncedPair, folder: Path) -> None:
         self.site: Final = site
         self.folder: Final = folder
@@ -100,13 +103,14 @@ class Side(ABC):
         """Mend the links of a director, and wait until it is backup."""
 
 
-@final
 class Lvskeeper(Side):
     """lvskeeper with ``state_sync``."""
 
     def start(self) -> None:
         for number in PRIORITIES:
-            (self.folder / f"director{number}.conf").write_text(our_conf(number))
+            (self.folder / f"director{number}.conf").write_text(
+                our_conf(number, copy_after=self.DELAY)
+            )
         self.site.start()
 
     def known(self, number: int) -> int:
@@ -118,6 +122,13 @@ class Lvskeeper(Side):
         self.site.pair.daemons[number].wait_for(
             "vrrp_master_learned", since=mark, timeout=WAIT_TIMEOUT, instance="web4"
         )
+
+
+@final
+class Delayed(Lvskeeper):
+    """lvskeeper with ``copy_after``."""
+
+    DELAY = 1.0
 
 
 @final
@@ -271,10 +282,12 @@ def cut_at(side: Side, phase: float, outcome: Outcome) -> None:
     successor = 3 - active
     before = resets(site)
     with Watch(site) as watch:
-        wait_until(
-            lambda: side.known(successor) >= DOWNLOADS + IDLE, "the backup knows them", WAIT_TIMEOUT
-        )
-        mark = time.monotonic()
+        if side.DELAY:  # their age alone must be enough
+            mark = time.monotonic() + 2 * side.DELAY - phase
+        else:
+            wanted = DOWNLOADS + IDLE
+            wait_until(lambda: side.known(successor) >= wanted, "all are known", WAIT_TIMEOUT)
+            mark = time.monotonic()
         advert = site.pair.wire.wait_for(lambda seen: isinstance(seen, Advert), 10, since=mark)
         time.sleep(max(0.0, advert.at + phase - time.monotonic()))
         watch.begin()
@@ -316,6 +329,7 @@ def main(phases: Sequence[float] = PHASES) -> None:
     with tempfile.TemporaryDirectory() as name:
         theirs = measure(Theirs, Path(name, "theirs"), phases)
         own = measure(Lvskeeper, Path(name, "ours"), phases)
+        delayed = measure(Delayed, Path(name, "delayed"), phases)
     anchor = "keepalived, conntrackd"
     for what, mine, other in (
         ("a download is without a byte", own.downloads, theirs.downloads),
@@ -327,6 +341,7 @@ def main(phases: Sequence[float] = PHASES) -> None:
     for what, count, their_count in (
         ("RSTs that clients see", own.resets, theirs.resets),
         ("connections that do not go on", own.died, theirs.died),
+        ("the same with copy_after 1", delayed.died, theirs.died),
     ):
         of_all = f"{len(phases)} cuts: {what}"
         show(Bound(of_all, count, their_count, 0, anchor))

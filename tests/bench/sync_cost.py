@@ -1,34 +1,49 @@
 """What ``state_sync`` adds to a short connection, on both directors together.
 
-It runs like :mod:`bench.throughput`, with two whole daemons and FULLNAT. The time of a run counts
+Two whole daemons serve FULLNAT in the VM that counts instructions. The time of a run counts
 until its connections have expired, because conntrackd reads their ends too. The same time without
 clients is subtracted. keepalived has no FULLNAT, so its row is conntrackd with the usual
 configuration, beside daemons without ``state_sync``.
 """
 
+import os
 import re
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from bench import fast_path
+import root_image
+from bench import fast_path, throughput
 from bench.lost_time_files import conntrackd_conf, our_conf
-from bench.measure import MISSED, Row, show
+from bench.measure import MISSED, TICKS, Bound, Row, show
 from bench.throughput import CONNECTIONS, WAIT_TIMEOUT, idle
+from support.kernel.copied_entries import add_copies
+from support.paths import TESTS
 
+from lvskeeper.core.fullnat.renewal import PASSES
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.lab.netns import inside
 from lvskeeper.lab.pair import PRIORITIES, VIP4
 from lvskeeper.lab.servers import nginx_server
-from lvskeeper.lab.synced import SyncedPair, wait_until
-from lvskeeper.lab.topology import local_addresses, real_server
+from lvskeeper.lab.synced import IPVS_TIMEOUTS, SYNC, SyncedPair, wait_until
+from lvskeeper.lab.toa import toa_place
+from lvskeeper.lab.topology import Laboratory, Plan, local_addresses, real_server
+from lvskeeper.lab.vm.kernels import inside_vm
+from lvskeeper.lab.vm.machine import Machine
+from lvskeeper.lab.vm.runner import run_where_ipvs_is
+from lvskeeper.lab.warm_server import serving
+from lvskeeper.units import parse_address
 
-LOAD_SECONDS: Final = 6
+LOAD_SECONDS: Final = 10
 WATCHED: Final = 145
 """Seconds. IPVS keeps an ended connection for 120, and its timer may be late."""
 SETTLING: Final = 10
 MAX_RATIO: Final = 0.2
+MANY, MAX_SHARE = 100_000, 0.05
+HOST_TIME: Final = "BENCH_HOST_TIME"
 PORT: Final = 8090
 NONE, USUAL, AT_ONCE, DELAYED = "no sync", "conntrackd as usual", "state_sync", "copy_after 1"
 SERVICE: Final = f"""
@@ -48,10 +63,10 @@ def busy(work: Callable[[], object]) -> float:
     return time.monotonic() - began - (idle() - unused)
 
 
-def start(site: SyncedPair, mode: str) -> None:
+def start(site: SyncedPair, mode: str, more: str = "") -> None:
     for number in PRIORITIES:
         text = our_conf(number, synced=mode in {AT_ONCE, DELAYED}, copy_after=int(mode == DELAYED))
-        (site.folder / f"director{number}.conf").write_text(text + SERVICE)
+        (site.folder / f"director{number}.conf").write_text(text + SERVICE + more)
         if mode == USUAL:
             conf, lock, control = (
                 site.folder / f"{name}{number}" for name in ("conf", "lock", "c")
@@ -85,15 +100,86 @@ def cost(mode: str) -> float:
     return 1000 * (loaded - quiet) / int(done[1])
 
 
-def main() -> None:
+def many_open(slowness: float) -> None:
+    """Print the share of the host's core for :data:`MANY` connections that all need renewals."""
+    service, server = (
+        DestKey(parse_address(address), port)
+        for address, port in ((VIP4, 80), (real_server(1)[0], PORT))
+    )
+    clients = (DestKey((0x64400000 + number).to_bytes(4), 1024) for number in range(MANY))
+    with tempfile.TemporaryDirectory() as name, SyncedPair(Path(name), pace=WATCHED) as site:
+        Path("/proc/sys/net/netfilter/nf_conntrack_max").write_text(str(4 * MANY))
+        start(site, DELAYED, f"global_defs {{\nlvs_sync_daemon {SYNC} web4\n}}\n")
+        (active,) = site.pair.holders(VIP4)
+        inside(
+            site.pair.lab.directors[active - 1].name, lambda: add_copies(clients, service, server)
+        )
+        interval = IPVS_TIMEOUTS[0] / PASSES
+        time.sleep(2 * interval)  # the first pass only notes them
+        began = {number: renewing_time(site, number) for number in PRIORITIES}
+        time.sleep(interval)
+        for number, before in began.items():
+            share = (renewing_time(site, number) - before) / interval / slowness
+            role = "master" if number == active else "backup"
+            if site.in_ipvs(number) < MANY:
+                sys.exit(f"the {role} has not renewed all connections")
+            show(Bound(f"{MANY:,} open: share of a core, {role}", share, 0, MAX_SHARE, ""))
+
+
+def reference_time() -> float:
+    """Return the CPU seconds of some Python, to compare the VM's speed with the host's."""
+    began = time.process_time()
+    len({number.to_bytes(4): [number] for number in range(500_000)})
+    return time.process_time() - began
+
+
+def renewing_time(site: SyncedPair, number: int) -> float:
+    """Return the CPU seconds of a director's whole IPVS process."""
+    pids = site.pair.daemons[number].pids
+    (pid,) = (pid for pid in pids if Path(f"/proc/{pid}/comm").read_text() == "lvs:director\n")
+    return sum(map(int, Path(f"/proc/{pid}/stat").read_text().split()[13:15])) / TICKS
+
+
+def forwarding_share() -> float:
+    """Return the CPU seconds that FULLNAT adds to a thousand connections through a cable."""
+    with tempfile.TemporaryDirectory() as name, Laboratory(Plan(servers=1)) as lab:
+        nginx_server(lab.servers[0], "rs1", throughput.SERVER_PORT, Path(name, "nginx"))
+        throughput.route_clients(lab)
+        with toa_place(Path(name)) as place:
+            throughput.program(lab, throughput.lvskeeper_mode(1), place)
+        through = throughput.load(lab, f"http://{VIP4}/", 4, kept=False)
+        fast_path.lay_cable(lab)
+        direct = f"http://{real_server(1)[0]}:{throughput.SERVER_PORT}/"
+        share = through - throughput.load(lab, direct, 4, kept=False)
+    print(f"          a connection takes {through:.3f} ms, the director's share is {share:.3f}")
+    return share
+
+
+def compare() -> None:
     """Print what each way adds, beside the director's share of a connection without it."""
-    ways = dict(fast_path.measure())
-    share = ways[fast_path.FULLNAT].fresh - ways[fast_path.CABLE].fresh
+    share = forwarding_share()
     plain = cost(NONE)
     for mode, limit in ((DELAYED, MAX_RATIO), (AT_ONCE, None), (USUAL, None)):
         show(Row(f"new: {mode} adds", cost(mode) - plain, "the director's share", share, limit))
 
 
+def main(parts: Sequence[str] = ("short", "many")) -> int:
+    """Run the *parts* in a VM, or here if this is one; return 1 if a figure misses its limit."""
+    if not inside_vm():
+        with tempfile.TemporaryDirectory() as folder:
+            root_image.write(image := Path(folder, "root.img"))
+            variables = f"PYTHONPATH={TESTS}", f"{HOST_TIME}={reference_time()}"
+            command = ["env", *variables, sys.executable, "-u", "-m", "bench.sync_cost", *parts]
+            return run_where_ipvs_is(command, Machine(root_image=image, timeout=3600))
+    with serving():
+        if "short" in parts:
+            compare()
+        if "many" in parts:
+            slowness = reference_time() / float(os.environ[HOST_TIME])
+            print(f"          the VM is {slowness:.1f} times as slow as its host")
+            many_open(slowness)
+    return int(bool(MISSED))
+
+
 if __name__ == "__main__":
-    main()
-    sys.exit(int(bool(MISSED)))
+    sys.exit(main(sys.argv[1:]) if sys.argv[1:] else main())

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import random
 import re
 import resource
 import signal
@@ -9,13 +10,14 @@ import socket
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from math import inf
 from typing import NamedTuple
 
 from chaos.kernel_state import kernel_state
 from chaos.site import CLIENT, POLL, SERVERS, TEXT
-from chaos.traffic import SERVICES
+from chaos.traffic import SERVICES, idle_connection
 from support.daemon.commands import command
 from support.kernel.full_conntrack import PROTOCOL, full_table
 from support.kernel.limits import CONNTRACK_LIMIT, lowered, without_neighbours
@@ -41,6 +43,10 @@ SURVEY = 2.0
 """Until the router has read its routes and neighbours."""
 RESTART = 10.0
 """Of a role, in a VM that is ten times slower than a director."""
+
+IPVS_TIMEOUT = 20
+"""While it is shortened."""
+MOVES = 6
 
 MASTER, BACKUP = "master", "backup"
 ONLY_IP = "meta protocol { ip, ip6 }"
@@ -159,15 +165,79 @@ def handover_on_both(site, director):
         each.command("handover", "--cancel")
 
 
+def _load(director, text):
+    director.configure(text)
+    assert Client(director.run_dir).post("/reload", {}, ReloadView).applied
+
+
 @fault("daemon", delays=RESTART)
 def reload(_site, director):
-    def load(text):
-        director.configure(text)
-        assert Client(director.run_dir).post("/reload", {}, ReloadView).applied
-
-    load(re.sub(r"(?m)^ +(fast_path|check_vip|client_).*", "", TEXT).replace("50/s", "60/s"))
+    lesser = re.sub(r"(?m)^ +(fast_path|check_vip|client_|copy_after).*", "", TEXT)
+    _load(director, lesser.replace("50/s", "60/s"))
     yield
-    load(TEXT)
+    _load(director, TEXT)
+
+
+@fault("daemon way rules sync servers checks guard disk flood tc", "delayed", "plain", at=(MASTER,))
+def repeated_moves(copies, site, _director):
+    """Idle connections outlive many moves and timeouts of IPVS, and silent ones still end."""
+    streams = [service for service in SERVICES if service.kind == socket.SOCK_STREAM]
+    chooser = random.Random(next(site.seeds))
+    with contextlib.ExitStack() as stack:
+        for director in site.directors:
+            if copies == "plain":
+                _load(director, TEXT.replace("copy_after 1", ""))
+                stack.callback(_load, director, TEXT)
+            director.host.run(["ipvsadm", "--set", str(IPVS_TIMEOUT), "0", str(IPVS_TIMEOUT)])
+            stack.callback(director.host.run, ["ipvsadm", "--set", "900", "0", "300"])
+        wait_until(lambda: all(map(_keeps, site.directors)), "no state sync", pause=POLL)
+        silent = [stack.enter_context(idle_connection(site.client, to))[0] for to in streams]
+        idle = [stack.enter_context(idle_connection(site.client, to))[1] for to in streams * 2]
+        with _asking(idle, every=0.7 * IPVS_TIMEOUT):
+            for _ in range(MOVES):
+                until = time.monotonic() + chooser.uniform(0, 1.5 * IPVS_TIMEOUT)
+                wait_until(lambda until=until: time.monotonic() > until, pause=POLL)
+                wait_until(lambda: all(map(_keeps, site.directors)), "no state sync", pause=POLL)
+                master = site.director(master=True)
+                master.command("handover", "--force")
+                master.command("handover", "--cancel")
+
+            def left():
+                tables = (director.read("nf_conntrack") for director in site.directors)
+                entries = (line for table in tables for line in table.splitlines())
+                ends = [
+                    re.compile(rf"ESTABLISHED .*? sport={port} dport={to.port} ")
+                    for port, to in zip(silent, streams, strict=True)
+                ]
+                return [line for line in entries if any(end.search(line) for end in ends)]
+
+            wait_until(lambda: not left(), left, limit=3 * IPVS_TIMEOUT, pause=SURVEY)
+    yield
+
+
+def _keeps(director):
+    return director.snapshot().director.state_sync.keeps
+
+
+@contextlib.contextmanager
+def _asking(connections, every):
+    """Ask on all *connections* regularly, and a last time at the end."""
+
+    def ask():
+        is_over = False
+        while not is_over:
+            is_over = over.wait(every)
+            for request in connections:
+                request()
+
+    over = threading.Event()
+    with ThreadPoolExecutor() as threads:
+        asking = threads.submit(ask)
+        try:
+            yield
+        finally:
+            over.set()
+    asking.result()
 
 
 @contextlib.contextmanager
@@ -240,8 +310,7 @@ def preferred_boots(site, _director):
     director.daemon.wait_for("vrrp_group_changed", since=since, new="MASTER")
     yield
     assert not director.daemon.events("vrrp_wait_expired", since=since)
-    director.configure()
-    assert Client(director.run_dir).post("/reload", {}, ReloadView).applied
+    _load(director, TEXT)
 
 
 @fault("disk", "run", "state")

@@ -179,6 +179,15 @@ def visit(service, port=0):
         _exchange(sock, service, bytes(REQUEST), first=True)
 
 
+@contextlib.contextmanager
+def idle_connection(host, service):
+    """Yield the port of an open connection, and a function that asks once more on it."""
+    with inside(host.name, lambda: _socket(service)) as sock:
+        sock.settimeout(OPEN_TIMEOUT)
+        _exchange(sock, service, bytes(REQUEST), first=True)
+        yield sock.getsockname()[1], lambda: _exchange(sock, service, bytes(REQUEST), first=False)
+
+
 class Clients:
     """New and lasting connections to all services from *host*."""
 

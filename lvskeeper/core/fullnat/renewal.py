@@ -15,11 +15,10 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct, field
 
-from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
-from lvskeeper.core.ipvs.types import DestKey, Protocol
+from lvskeeper.core.ipvs.types import DestKey
 
-PASSES: Final = 4
+PASSES: Final = 3
 """Passes within one timeout of IPVS, because the kernel may drop a message."""
 ADOPTING_PASSES: Final = 2
 """A dump can miss an entry that conntrackd replaces meanwhile, as it does after a move."""
@@ -28,7 +27,7 @@ ADOPTION_INTERVAL: Final = 5.0
 PRECISION: Final = 2.0
 """Seconds by which two readings of the same expiry time may differ."""
 
-_Key: TypeAlias = tuple[Protocol, DestKey, DestKey]
+_Key: TypeAlias = tuple[DestKey, DestKey]
 
 
 @final
@@ -71,7 +70,7 @@ class _Known(Struct, gc=False):
 
 @final
 class Renewals:
-    """Remembers the connections between two passes."""
+    """Remembers the connections of one protocol between two passes."""
 
     def __init__(self) -> None:
         self._known: dict[_Key, _Known] = {}
@@ -95,7 +94,7 @@ class Renewals:
             self._adoptions = ADOPTING_PASSES
 
     def is_due(self, timeout: float, now: float) -> bool:
-        """Return whether to make a pass; *timeout* is the shortest one of IPVS that applies."""
+        """Return whether to make a pass; *timeout* is IPVS's for an open connection."""
         interval = timeout / PASSES
         return now - self._passed_at >= (
             min(interval, ADOPTION_INTERVAL) if self.adopts else interval
@@ -104,7 +103,7 @@ class Renewals:
     def plan(
         self,
         sightings: Iterable[Sighting],
-        timeouts: Timeouts,
+        timeout: float,
         now: float,
         *,
         serves: bool,
@@ -113,7 +112,7 @@ class Renewals:
         """Make a pass. With *is_synced*, a sync daemon creates an entry for each copy."""
         plan, before, self._known = Plan(), self._known, {}
         for connection, is_copy, has_ended, expires_at in sightings:
-            key = connection.protocol, connection.client, connection.virtual
+            key = connection.client, connection.virtual
             if has_ended:
                 if key in before:
                     before[key].is_missing = True
@@ -128,12 +127,12 @@ class Renewals:
             known.has_entry |= self.adopts or (is_synced and is_copy)
             if known.has_entry or (serves and is_copy):
                 self._known[key] = known
-            if now - known.changed_at >= _timeout(timeouts, connection.protocol):
+            if now - known.changed_at >= timeout:
                 if is_copy:
                     plan.silent.append(connection)
             elif known.has_entry and self._renews(is_copy=is_copy, is_new=not old, serves=serves):
                 plan.renew.append(known.connection)
-        self._forget(before, plan, timeouts, now, serves=serves)
+        self._forget(before, plan, timeout, now, serves=serves)
         self._adoptions, self._passed_at = max(0, self._adoptions - 1), now
         return plan
 
@@ -145,20 +144,14 @@ class Renewals:
         return self.adopts or not (is_new and serves)
 
     def _forget(
-        self, gone: dict[_Key, _Known], plan: Plan, timeouts: Timeouts, now: float, *, serves: bool
+        self, gone: dict[_Key, _Known], plan: Plan, timeout: float, now: float, *, serves: bool
     ) -> None:
         """End the entries of connections that two passes have missed, or that have ended."""
         for key, known in gone.items():
-            if not known.has_entry or now - known.seen_at > max(timeouts.tcp, timeouts.udp):
+            if not known.has_entry or now - known.seen_at > timeout:
                 continue
             # While this director serves, a new connection may use the same entry.
             if known.is_missing and not serves:
                 plan.expire.append(known.connection)
             else:
                 known.is_missing, self._known[key] = True, known
-
-
-def _timeout(timeouts: Timeouts, protocol: Protocol) -> float:
-    if protocol is Protocol.SCTP:
-        return inf  # its heartbeats keep it from being silent
-    return timeouts.tcp if protocol is Protocol.TCP else timeouts.udp

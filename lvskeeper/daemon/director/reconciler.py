@@ -15,7 +15,7 @@ from typing import Final, final
 
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.kernel_info import Timeouts
-from lvskeeper.core.ipvs.types import DestKey, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceKey
 from lvskeeper.daemon.director.access.client_access import ClientAccess
 from lvskeeper.daemon.director.addresses.handover import Handover
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
@@ -151,7 +151,7 @@ class Reconciler:
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
         handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
         self._ipvs_sync = IpvsSync(self)
-        self._renewal = IpvsRenewal(self, self._ipvs_sync)
+        self._renewals = [IpvsRenewal(self, self._ipvs_sync, protocol) for protocol in Protocol]
         self.young = YoungConnections(self, self._may_delay_copies)
         self.state_sync = ConntrackSync(
             self, self._ipvs_sync, self.young, held=self.nft_ruleset.held, spare_dir=state_dir
@@ -169,7 +169,7 @@ class Reconciler:
             LipUsageMonitor(self),
             self.handover,
             self._ipvs_sync,
-            self._renewal,
+            *self._renewals,
             self.state_sync,
             self.young,
             Firewalls(self, self.nft_ruleset, self._track_connections),
@@ -455,7 +455,8 @@ class Reconciler:
     async def follow_role(self, role: SyncRole) -> None:
         """Send connections to the peer as a master, and receive them otherwise."""
         self._ipvs_sync.role = role
-        self._renewal.follow_role(role)
+        for renewal in self._renewals:
+            renewal.follow_role(role)
         self.state_sync.follow_role(active=role.master, others=role.others)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)

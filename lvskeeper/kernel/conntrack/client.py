@@ -64,7 +64,8 @@ PROTOCOL_NUMBER: Final = 1
 SOURCE_PORT: Final = 2
 DESTINATION_PORT: Final = 3
 FILTER: Final = 25
-FILTER_REPLY_FLAGS: Final = 2
+FILTER_ORIGINAL_FLAGS, FILTER_REPLY_FLAGS = 1, 2
+FILTER_PROTOCOL: Final = 1 << 3
 FILTER_SOURCE: Final = 1 << 0
 FILTER_DESTINATION: Final = 1 << 1
 """``CTA_FILTER_F_CTA_IP_DST`` of the kernel's ``nf_internals.h``."""
@@ -79,7 +80,6 @@ _WITH_DESTINATION_NAT: Final = b"".join(
     attribute(kind, DESTINATION_NAT.to_bytes(4)) for kind in (ENTRY_STATUS, STATUS_MASK)
 )
 """A filter for a dump; before Linux 5.15 the kernel ignores it."""
-_PROTOCOLS: Final = {int(protocol): protocol for protocol in Protocol}
 
 
 class Tracked(NamedTuple):
@@ -95,8 +95,8 @@ class Tracked(NamedTuple):
 class Translated(NamedTuple):
     """An entry whose replies come from another address or port than the client has called."""
 
-    ends: tuple[Protocol, DestKey, DestKey, DestKey]
-    """The protocol, the client, the service and the server."""
+    ends: tuple[DestKey, DestKey, DestKey]
+    """The client, the service and the server."""
     is_copy: bool
     """Whether the entry itself translates the destination, as conntrackd's do, and not IPVS."""
     has_ended: bool
@@ -240,18 +240,19 @@ class ConntrackClient:
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
-    def translated(self, *, only_copies: bool) -> Iterator[Translated]:
+    def translated(self, protocol: Protocol, *, only_copies: bool) -> Iterator[Translated]:
         """Yield the translated entries, except unfinished handshakes. It walks the whole table."""
+        number = attribute(TUPLE_PROTOCOL | NESTED, attribute(PROTOCOL_NUMBER, bytes((protocol,))))
+        flags = attribute(FILTER_ORIGINAL_FLAGS, pack("=I", FILTER_PROTOCOL))
+        only = attribute(TUPLE_ORIGINAL | NESTED, number) + attribute(FILTER | NESTED, flags)
+        only += _WITH_DESTINATION_NAT if only_copies else b""
         try:
             for family in Family:
                 sequence = self._channel.sequence()
-                only = _WITH_DESTINATION_NAT if only_copies else b""
-                for found in self._entries(
-                    request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence
-                ):
-                    if (entry := _read_translated(found, family)) and (
-                        entry.is_copy or not only_copies
-                    ):
+                dump = request(CT_GET, NLM_F_DUMP, sequence, family, only)
+                for found in self._entries(dump, sequence):
+                    entry = _read_translated(found, family, protocol)
+                    if entry and (entry.is_copy or not only_copies):
                         yield entry
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
@@ -366,18 +367,19 @@ def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
     return info.get(TCP_STATE) in TCP_ENDED and not info[TCP_FLAGS_ORIGINAL][0] & CLOSE_INIT
 
 
-def _read_translated(found: Mapping[int, bytes], family: Family) -> Translated | None:
+def _read_translated(
+    found: Mapping[int, bytes], family: Family, protocol: Protocol
+) -> Translated | None:
     client, service, number = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
     server = ends_of(found.get(TUPLE_REPLY, b""), family)[0]
-    if server == service or number not in _PROTOCOLS or ENTRY_ZONE in found:
+    if server == service or number != protocol or ENTRY_ZONE in found:
         return None
     state = _tcp_info(found).get(TCP_STATE)
     if state in TCP_OPENING:
         return None
     is_copy = bool(int.from_bytes(found.get(ENTRY_STATUS, b"")) & DESTINATION_NAT)
-    ends = _PROTOCOLS[number], client, service, server
     timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
-    return Translated(ends, is_copy, state in TCP_ENDED, timeout)
+    return Translated((client, service, server), is_copy, state in TCP_ENDED, timeout)
 
 
 def _needs_translation(

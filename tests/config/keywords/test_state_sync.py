@@ -68,6 +68,7 @@ def test_nothing_is_synced_unless_asked() -> None:
             StateSyncSpec("eth2", OWN, group=parse_address("225.0.0.50")),
         ),
         (LINK + PEER + "hold 0", StateSyncSpec("eth2", OWN, THEIRS, hold=0.0)),
+        (LINK + PEER + "copy_after 1", StateSyncSpec("eth2", OWN, THEIRS, copy_after=1.0)),
         ("external\nhold 2", StateSyncSpec(external=True, socket=SOCKET, hold=2.0)),
         ("external", StateSyncSpec(external=True, socket=SOCKET)),
         ("external\nsocket /run/x", StateSyncSpec(external=True, socket="/run/x")),

@@ -173,6 +173,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("external", "yes", True),
         ("socket", "/run/x.ctl", "/run/x.ctl"),
         ("hold", "1.5", 1.5),
+        ("copy_after", "1.5", 1.5),
     ],
     "cluster": [
         ("node", "director1 1", (ClusterNode(name="director1", number=1),)),

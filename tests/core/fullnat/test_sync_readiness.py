@@ -51,6 +51,7 @@ def test_every_change_is_reported_once() -> None:
         (replace(FINE, running=False), Risk.ABSENT),
         (replace(FINE, peer=False), Risk.SILENT),
         (replace(FINE, unsynced=True), Risk.UNSYNCED),
+        (replace(FINE, delayed=True), Risk.DELAYED),
         (replace(FINE, figures=replace(CALM, unconfirmed=BACKLOG + 1)), Risk.BEHIND),
         (replace(FINE, figures=replace(CALM, overruns=1)), Risk.OVERRUN),
         (replace(FINE, figures=replace(CALM, errors=1)), Risk.FAILED),

@@ -4,15 +4,22 @@ VIPs and LIPs move together. Both daemons serve the whole module, and the last t
 away from them: what survived before is cut then.
 """
 
+import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 import pytest
+from support.daemon.commands import command
 
+from lvskeeper.cli.client import Client
 from lvskeeper.lab import warm
+from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import TIMEOUT
+from lvskeeper.lab.pair import VIP4, VIP6
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair, wait_until
+from lvskeeper.observe.views.director import StateSyncView
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
 
@@ -24,6 +31,10 @@ KINDS: Final = (*TALKING, "idle", "server speaks")
 ALL: Final = dict.fromkeys(KINDS, EACH)
 SHORT: Final = 12
 """Seconds that IPVS keeps a silent connection, where its timeouts are made short."""
+ENDED_TIMEOUT: Final = 180
+"""Seconds; IPVS keeps an ended connection for 120."""
+LEASE: Final = "list set inet lvskeeper_young alive"
+QUESTION: Final = b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n"
 
 
 @pytest.fixture(scope="module")
@@ -37,24 +48,90 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SyncedPair]:
 def test_talking_connections_outlive_planned_moves_and_all_timeouts_of_ipvs(
     site: SyncedPair,
 ) -> None:
-    """The former master forgets them in IPVS and conntrack, but must not pass that on."""
     active = site.active
     expected = dict.fromkeys(TALKING, EACH)
     with site.ipvs_timeouts(SHORT), site.open_connections(TALKING, EACH) as clients:
         site.knows(3 - active, clients)
-        assert site.in_ipvs(active) >= len(clients)
-        successor = site.move()
-        assert successor == 3 - active
-        assert clients.survivors() == expected
-        wait_until(lambda: not site.in_ipvs(active), "IPVS of who gave up forgets them")
-        time.sleep(3 * SHORT)
-        assert clients.survivors() == expected
-        # IPVS has deleted their conntrack entries too, and a refresh has brought them back.
-        assert site.tracked(active) >= clients.streams
-        assert site.move() == active
-        assert clients.survivors() == expected
-        time.sleep(3 * SHORT)
-        assert clients.survivors() == expected
+        for successor in (3 - active, active):
+            assert site.move() == successor
+            assert clients.survivors() == expected
+            time.sleep(3 * SHORT)
+            assert clients.survivors() == expected
+            assert min(site.in_ipvs(active), site.tracked(active)) >= clients.streams
+        for _, client in clients.members:
+            client.close()
+        wait_until(lambda: not site.in_ipvs(3 - active), "the renewals end", limit=ENDED_TIMEOUT)
+
+
+def copy_after(site: SyncedPair, seconds: float) -> None:
+    site.write(synced=True, copy_after=seconds)
+    for daemon in site.pair.daemons.values():
+        daemon.wait_for("reload_applied", since=daemon.reload(), timeout=TIMEOUT)
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+
+
+def is_ready(site: SyncedPair) -> bool:
+    return all(sync_view(site, number).keeps for number in site.pair.daemons)
+
+
+def sync_view(site: SyncedPair, number: int) -> StateSyncView:
+    return Client(site.pair.daemons[number].run_dir).snapshot().director.state_sync
+
+
+def hand_over(site: SyncedPair) -> None:
+    active = site.active
+    for words in ((), ("--cancel",)):
+        done = command("handover", *words, "--run-dir", site.pair.daemons[active].run_dir)
+        assert done.status == 0, done.err
+    site.served_by(3 - active)
+
+
+def test_a_handover_copies_the_connections_that_are_too_young(site: SyncedPair) -> None:
+    copy_after(site, 30)
+    active, kinds = site.active, ("idle", "server speaks" + COOKIES + OVER6)
+    wait_until(lambda: "expires" in site.run(active, "nft", LEASE), "connections may wait")
+    with site.open_connections(kinds, 3, fresh_ports=True) as clients:
+        view = sync_view(site, active)
+        assert (view.keeps, view.too_young, site.tracked(3 - active)) == (True, len(clients), 0)
+        hand_over(site)
+        assert clients.survivors() == dict.fromkeys(kinds, 3)
+    copy_after(site, 0)
+
+
+@pytest.mark.long
+def test_ten_handovers_cut_none_of_the_short_connections(site: SyncedPair) -> None:
+    def ask_twice(vip, port):
+        with connect_in(site.pair.lab.client, vip, port, TIMEOUT) as connection:
+            for pause in (0.4, 0):
+                connection.sendall(QUESTION)
+                answer = b""
+                while b"}" not in answer:
+                    answer += (part := connection.recv(1 << 16))
+                    assert part
+                over.wait(pause)
+
+    def keep_asking(vip, port):
+        served = 0
+        while not over.is_set():
+            ask_twice(vip, port)
+            served += 1
+        return served
+
+    copy_after(site, 1)
+    over = threading.Event()
+    with ThreadPoolExecutor(8) as threads:
+        clients = [
+            threads.submit(keep_asking, vip, port) for vip in (VIP4, VIP6) for port in (80, 81) * 2
+        ]
+        try:
+            for _ in range(10):
+                wait_until(lambda: is_ready(site), "both directors keep connections")
+                wait_until(lambda: sync_view(site, site.active).too_young > 0, "some are young")
+                hand_over(site)
+        finally:
+            over.set()
+    assert min(client.result() for client in clients) >= 10
+    copy_after(site, 0)
 
 
 def test_all_connections_outlive_the_death_of_their_director_and_the_way_back(

@@ -489,6 +489,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
     (("224.0.0.20", "ff02::14"), ("192.0.2.1", "host", "10.0.0.2", "2001:db8::1"),
      {"state_sync": "multicast", "vrrp_instance": "mcast_dst_ip"}),
     (("0.5", "60"), ("2s", "-1", "1e3", "nan", "1.0000001", "61"), {"state_sync": "hold"}),
+    (("0", "0.5", "30"), ("1s", "-1", "0.4", "31"), {"state_sync": "copy_after"}),
     (("MASTER", "BACKUP"), ("no-such-word", "master", "FAULT"), {"vrrp_instance": "state"}),
     (("0.01", "255"), ("2s", "-1", "1e3", "1.0000001", "256", "0", "99999"),
      {"vrrp_instance": "advert_int"}),

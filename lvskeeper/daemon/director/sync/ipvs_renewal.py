@@ -7,13 +7,12 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import takewhile
-from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting
-from lvskeeper.core.ipvs.kernel_info import Timeouts
+from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
@@ -24,30 +23,28 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import has_connections
 from lvskeeper.typing_compat import override
 
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from lvskeeper.core.ipvs.sync_messages import OpenConnection
-
 INTERVAL: Final = 1.0
 """Seconds between two looks at whether a pass is due."""
+SHARE, LONGEST_PAUSE = 0.2, 20.0
+"""A slow pass lengthens the next pause, up to so many seconds."""
 RETRY_INTERVAL: Final = 10.0
 """Seconds between two attempts after a failure."""
+SCTP_TIMEOUT: Final = 900
+"""Seconds; IPVS has no setting for it."""
 
 
 @final
 class IpvsRenewal(Component):
-    """Makes the passes over connection tracking, in a pair with ``state_sync``."""
+    """Makes the passes over one protocol's conntrack entries, in a pair with ``state_sync``."""
 
-    def __init__(self, director: Director, sync: IpvsSync) -> None:
+    def __init__(self, director: Director, sync: IpvsSync, protocol: Protocol) -> None:
         super().__init__(director)
-        self._sync = sync
+        self._sync, self._protocol = sync, protocol
         self._renewals = Renewals()
         self._role: SyncRole | None = None
         self._has_changed = self._has_left = False
         """What has happened to the role since the last pass began."""
-        self._has_failed = False
-        self._has_udp = False
+        self._is_needed = self._has_failed = False
         self._closed = threading.Event()
 
     def follow_role(self, role: SyncRole) -> None:
@@ -58,12 +55,18 @@ class IpvsRenewal(Component):
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
-        keys = (key for virtual in spec.virtual_servers for key in virtual.keys)
-        self._has_udp = any(key.fwmark or key.protocol == Protocol.UDP for key in keys)
+        sync, keys = (
+            spec.state_sync,
+            (key for virtual in spec.virtual_servers for key in virtual.keys),
+        )
+        self._is_needed = bool(sync and sync.tracks and sync.by_vrrp) and any(
+            key.fwmark or key.protocol == self._protocol for key in keys
+        )
 
     @override
     def jobs(self) -> Iterator[Job]:
-        yield Job("entries of IPVS", self._renew, INTERVAL, wait=self._wait_after_failure)
+        name = f"{self._protocol.name} entries of IPVS"
+        yield Job(name, self._renew, INTERVAL, SHARE, LONGEST_PAUSE, self._wait_after_failure)
 
     @override
     async def close(self) -> None:
@@ -74,21 +77,21 @@ class IpvsRenewal(Component):
             await asyncio.sleep(RETRY_INTERVAL)
 
     async def _renew(self) -> None:
-        spec, renewals = self._director.spec, self._renewals
-        sync = spec.state_sync
-        if not (sync and sync.tracks and sync.by_vrrp and self._role and self._director.is_open()):
+        if not (self._is_needed and self._role):
             self._has_failed = False
             return
         if self._has_changed or self._has_failed:
-            renewals.make_due(has_left=self._has_left)
+            self._renewals.make_due(has_left=self._has_left)
             self._has_changed = self._has_left = False
         timeouts, now = self._director.client.timeouts(), time.monotonic()
-        if renewals.is_due(min(timeouts.tcp, timeouts.udp if self._has_udp else inf), now):
+        known = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
+        timeout = known.get(self._protocol, SCTP_TIMEOUT)
+        if self._renewals.is_due(timeout, now):
             self._has_failed = True
-            await self._make_pass(spec, timeouts, now)
+            await self._make_pass(self._director.spec, timeout, now)
             self._has_failed = False
 
-    async def _make_pass(self, spec: DirectorSpec, timeouts: Timeouts, now: float) -> None:
+    async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
         renewals, serves, is_synced = self._renewals, self._serves, self._sync.brings_entries()
 
         def plan() -> Plan:
@@ -96,10 +99,10 @@ class IpvsRenewal(Component):
             is_idle = not has_connections() if renewals.adopts else renewals.is_empty and not serves
             found: Iterable[Sighting] = ()
             if is_synced or not is_idle:
-                found = _sightings(spec, only_copies=serves and not renewals.adopts)
+                found = _sightings(spec, self._protocol, only_copies=serves and not renewals.adopts)
             # A failed dump must not leave half a pass.
             found = list(takewhile(lambda _: not self._closed.is_set(), found))
-            return renewals.plan(found, timeouts, now, serves=serves, is_synced=is_synced)
+            return renewals.plan(found, lifetime, now, serves=serves, is_synced=is_synced)
 
         made = await asyncio.to_thread(plan)
         if self._closed.is_set():
@@ -114,16 +117,17 @@ class IpvsRenewal(Component):
         return self._role is not None and (self._role.master or self._role.others)
 
 
-def _sightings(spec: DirectorSpec, *, only_copies: bool) -> Iterator[Sighting]:
+def _sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> Iterator[Sighting]:
     services = ServiceLookup(spec)
     with contextlib.closing(ConntrackClient()) as conntrack:
-        for ends, is_copy, has_ended, timeout in conntrack.translated(only_copies=only_copies):
-            connection = services.connection(*ends)
+        for entry in conntrack.translated(protocol, only_copies=only_copies):
+            connection = services.connection(protocol, *entry.ends)
             if connection is not None and connection.forward in TRANSLATING:
-                yield Sighting(connection, is_copy, has_ended, time.monotonic() + timeout)
+                expires_at = time.monotonic() + entry.timeout
+                yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at)
 
 
-def _end(connections: "Iterable[OpenConnection]") -> None:
+def _end(connections: Iterable[OpenConnection]) -> None:
     with contextlib.closing(ConntrackClient()) as conntrack:
         for connection in connections:
             conntrack.forget_one(connection.protocol, connection.client, connection.virtual)

@@ -48,6 +48,7 @@ class IpvsSync(Component):
         self._spec: SyncSpec | None = None
         self.role = SyncRole(master=False)
         """The state of VRRP; :meth:`after_table` applies it."""
+        self._sending = asyncio.Lock()
         self._own: set[SyncState] = set()
         self._index = 0
         """The index of the device on which the daemons were started."""
@@ -100,6 +101,15 @@ class IpvsSync(Component):
         may_end: Callable[[], bool],
     ) -> None:
         """Send messages to this machine's backup daemon, and start one meanwhile if none runs."""
+        async with self._sending:
+            await self._send_to_own_kernel(renewed, ended, may_end)
+
+    async def _send_to_own_kernel(
+        self,
+        renewed: Sequence[OpenConnection],
+        ended: Sequence[OpenConnection],
+        may_end: Callable[[], bool],
+    ) -> None:
         client = self._director.client
         daemon = _backup_daemon(client) or _start_local(client)
         messages = chain(
@@ -114,8 +124,7 @@ class IpvsSync(Component):
                 await asyncio.sleep(READ_TIME)
                 has_arrived = probe in sender.receive()
         finally:
-            if (left := _backup_daemon(client)) and _is_local(left):
-                client.stop_daemon(SyncState.BACKUP)
+            _stop_local(client)
         if not has_arrived:
             group, port = target_of(daemon)
             raise OperatorError(
@@ -141,6 +150,8 @@ class IpvsSync(Component):
     async def remove(self) -> None:
         await self.close()
         await self.after_table(DirectorSpec())
+        if self._director.is_open():  # a killed process may have left it
+            _stop_local(self._director.client)
 
     @override
     async def close(self) -> None:
@@ -249,6 +260,11 @@ def _start_local(client: IpvsClient) -> SyncDaemon:
         )
     client.start_daemon(LOCAL)
     return LOCAL
+
+
+def _stop_local(client: IpvsClient) -> None:
+    if (found := _backup_daemon(client)) and _is_local(found):
+        client.stop_daemon(SyncState.BACKUP)
 
 
 def _is_local(daemon: SyncDaemon) -> bool:

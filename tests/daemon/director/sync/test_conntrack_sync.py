@@ -37,6 +37,7 @@ from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
@@ -78,8 +79,9 @@ class Side:
         self.events: list[Event] = []
         self._pair, self._side = pair, side
         director = director_for(self.events.append, self.folder)
+        young = YoungConnections(director, lambda: False)
         self.keeper = ConntrackSync(
-            director, IpvsSync(director), held=self._held, start=self._start
+            director, IpvsSync(director), young, held=self._held, start=self._start
         )
         self._wanted: StateSyncSpec | None = spec(side, **more)
         self._task = asyncio.create_task(self._poll_forever())
@@ -699,7 +701,8 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
 async def test_a_new_master_frees_the_ports_of_ended_connections(tmp_path, active, role_first):
     """A take-over can come while a restarted IPVS process still applies its configuration."""
     director = director_for([].append, tmp_path)
-    keeper = ConntrackSync(director, IpvsSync(director), held=lambda: None)
+    young = YoungConnections(director, lambda: False)
+    keeper = ConntrackSync(director, IpvsSync(director), young, held=lambda: None)
     if role_first:
         keeper.follow_role(active=active)
     await keeper.after_table(DirectorSpec(state_sync=spec("a", by_vrrp=True)))

@@ -1,0 +1,86 @@
+"""Which entries of IPVS are renewed, and which connections end."""
+
+from lvskeeper.core.fullnat.renewal import ADOPTING_PASSES, PASSES, Plan, Renewals, Sighting
+from lvskeeper.core.ipvs.sync_messages import OpenConnection
+from lvskeeper.core.ipvs.types import DestKey, Forward, Protocol
+
+TIMEOUT = 900
+STEP = TIMEOUT / PASSES
+CLIENT, SERVICE, SERVER, OTHER = (DestKey(bytes((10, 0, 0, n)), 80) for n in (1, 2, 3, 4))
+OPEN = OpenConnection(Protocol.TCP, CLIENT, SERVICE, SERVER, Forward.NAT, 0)
+REUSED = OPEN._replace(server=OTHER)
+
+
+class Director:
+    """Makes one pass in each interval; its connections are in use unless they are *silent*."""
+
+    def __init__(self):
+        self.renewals, self.now = Renewals(), 0.0
+        for _ in range(ADOPTING_PASSES):
+            self.look(serves=False)
+
+    def look(self, *connections, serves, copy=True, ended=False, silent=False, synced=False):
+        self.now += STEP
+        expires_at = 432_000 + (0 if silent else self.now)
+        found = [Sighting(connection, copy, ended, expires_at) for connection in connections]
+        return self.renewals.plan(found, TIMEOUT, self.now, serves=serves, is_synced=synced)
+
+    def leave(self):
+        """Give up the role with one connection, which the peer's copy then replaces."""
+        self.renewals.make_due(has_left=True)
+        assert self.look(OPEN, serves=False, copy=False) == Plan(renew=[OPEN])
+        assert self.look(OPEN, serves=False) == Plan(renew=[OPEN])
+        return self
+
+
+def test_a_connection_is_renewed_on_its_first_director_through_any_moves():
+    director = Director().leave()
+    for serves in (False, True, True, False, True):
+        director.renewals.make_due(has_left=not serves)
+        assert director.look(OPEN, serves=serves) == Plan(renew=[OPEN])
+
+
+def test_a_copy_without_an_entry_gets_none():
+    director = Director()
+    assert [director.look(OPEN, serves=serves) for serves in (False, True, True)] == [Plan()] * 3
+
+
+def test_a_connection_that_passes_ipvs_renews_itself():
+    director = Director()
+    assert director.look(OPEN, serves=True, copy=False, synced=True) == Plan()
+
+
+def test_each_copy_has_an_entry_beside_a_sync_daemon():
+    assert Director().look(OPEN, serves=False, synced=True) == Plan(renew=[OPEN])
+
+
+def test_a_reused_port_renews_the_old_entry_because_another_server_would_delete_the_copy():
+    assert Director().leave().look(REUSED, serves=False) == Plan(renew=[OPEN])
+
+
+def test_the_entry_of_an_ended_connection_ends_too_but_only_on_a_backup():
+    director = Director().leave()
+    assert director.look(OPEN, serves=True, ended=True) == Plan()
+    assert director.look(OPEN, serves=False, ended=True) == Plan(expire=[OPEN])
+    assert director.renewals.is_empty
+
+
+def test_one_dump_may_miss_a_connection():
+    director = Director().leave()
+    assert director.look(serves=False) == Plan()
+    assert director.look(OPEN, serves=False) == Plan(renew=[OPEN])
+    assert [director.look(serves=False) for _ in "12"] == [Plan(), Plan(expire=[OPEN])]
+
+
+def test_a_silent_copy_ends_after_the_timeout_and_not_before():
+    director = Director()
+    plans = [director.look(OPEN, serves=True, silent=True) for _ in range(PASSES + 1)]
+    assert plans == [*[Plan()] * PASSES, Plan(silent=[OPEN])]
+
+
+def test_a_pass_is_due_three_times_in_a_timeout_and_after_a_move():
+    director = Director()
+    renewals, now = director.renewals, director.now
+    assert [renewals.is_due(TIMEOUT, now + later) for later in (299, 300)] == [False, True]
+    renewals.make_due(has_left=False)
+    assert renewals.is_due(TIMEOUT, now)

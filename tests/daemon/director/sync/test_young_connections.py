@@ -1,0 +1,273 @@
+"""Which events the kernel reports with ``copy_after``; conntrackd copies an open entry."""
+
+import asyncio
+import contextlib
+import socket
+import tempfile
+import time
+from pathlib import Path
+
+import pytest
+from support.daemon.lone_component import director_for
+from support.pair.sync_pair import (
+    CLIENT,
+    DOWNLOAD,
+    ECHO,
+    GREETING,
+    PROXIED,
+    SERVER,
+    VIP,
+    VIP6,
+    Pair,
+    Servers,
+)
+from support.waiting import until, wait_until
+
+from lvskeeper.core.fullnat.copy_delay import TABLE
+from lvskeeper.core.fullnat.timed_sets import MAX_ELEMENTS
+from lvskeeper.core.ipvs.types import Family
+from lvskeeper.daemon.director.sync.young_connections import YoungConnections
+from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.conntrack import client as ct
+from lvskeeper.kernel.conntrack.own_entries import flow_of
+from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, attributes
+from lvskeeper.netlink import NLM_F_CREATE, messages
+
+pytestmark = pytest.mark.root
+
+SHORT, ENDLESS = 0.5, 30
+"""Delays. No test lasts for the long one, so load cannot make a connection old."""
+MARK = 8
+EVERY_EVENT = 7
+
+
+class Site:
+    """The director ``a`` with the component, and a listener to its connection tracking."""
+
+    def __init__(self, pair):
+        self.pair, self.may_wait = pair, True
+        self.young = YoungConnections(director_for(print), lambda: self.may_wait)
+        self.sweep, self.search = (job.work for job in self.young.jobs())
+        self._listener = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+        self._listener.bind((0, EVERY_EVENT))
+        self._listener.setblocking(False)
+        self._events, self._writers = [], []
+
+    def close(self):
+        self._listener.close()
+        for writer in self._writers:
+            writer.transport.abort()
+
+    async def configure(self, delay):
+        await self.young.after_table(DirectorSpec(state_sync=StateSyncSpec(copy_after=delay)))
+        await self.sweep()
+
+    async def connect(self, vip=VIP, port=ECHO):
+        """Return the client's port and streams, after the server has answered."""
+        with self.pair.inside(CLIENT):
+            endpoint = socket.socket(socket.AF_INET6 if ":" in vip else socket.AF_INET)
+        endpoint.setblocking(False)
+        await asyncio.get_running_loop().sock_connect(endpoint, (vip, port))
+        reader, writer = await asyncio.open_connection(sock=endpoint)
+        self._writers.append(writer)
+        writer.write(b"ping\n")
+        assert await reader.read(5)
+        return (vip, endpoint.getsockname()[1], port), reader, writer
+
+    async def connect_waiting(self, *where):
+        """Return a connection that began under the lease, however slow this machine is."""
+        while True:
+            await self.sweep()
+            name, reader, writer = await self.connect(*where)
+            if "open" not in self.events(name):
+                return name, reader, writer
+
+    def events(self, name):
+        return [kind for found, kind, _ in self.entries() if found == name]
+
+    def entries(self):
+        with contextlib.suppress(BlockingIOError):
+            while data := self._listener.recv(65536):
+                self._events += (_event(data, *message) for message in messages(data))
+        return self._events
+
+    async def sweep_until_copied(self, name):
+        async with asyncio.timeout(ENDLESS):
+            while "open" not in self.events(name):
+                await self.sweep()
+                await asyncio.sleep(SHORT / 5)
+
+
+def _event(data, kind, _number, start, end):
+    entry = attributes(data, start + FIRST, end)
+    flow = flow_of(Family(data[start + FIRST - 4]), entry)
+    if kind == ct.CT_DELETE:
+        what = "destroy"
+    elif int.from_bytes(data[start + 6 : start + 8], "little") & NLM_F_CREATE:
+        what = "new"
+    else:
+        what = "open" if ct.is_open(entry) else "ended" if ct.has_ended(entry) else "other"
+    return (VIP if len(flow.source) == 4 else VIP6, *flow.ports), what, entry
+
+
+@pytest.fixture
+def run():
+    def running(work):
+        async def main():
+            servers = Servers(pair)
+            await servers.start()
+            try:
+                with contextlib.closing(Site(pair)) as site:
+                    await work(site)
+            finally:
+                await servers.stop()
+
+        with pair.inside("a"):
+            asyncio.run(main())
+
+    with tempfile.TemporaryDirectory() as folder, Pair(Path(folder)) as pair:
+        for host in (CLIENT, SERVER, "a"):
+            wait_until(lambda host=host: not pair.run(host, "ip -6 address show tentative"))
+        yield running
+
+
+KINDS = [(vip, port) for vip in (VIP, VIP6) for port in (ECHO, ECHO + PROXIED)]
+
+
+def test_a_short_connection_reports_only_its_beginning_and_its_end(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        names = []
+        for kind in KINDS:
+            name, reader, writer = await site.connect(*kind)
+            writer.write_eof()
+            await reader.read()
+            names.append(name)
+            name, _, writer = await site.connect(*kind)
+            writer.get_extra_info("socket").setsockopt(
+                socket.SOL_SOCKET, socket.SO_LINGER, b"\1" + bytes(7)
+            )
+            writer.transport.abort()
+            names.append(name)
+        await until(
+            lambda: "expires" not in site.pair.run("a", f"nft list set inet {TABLE} young6")
+        )
+        assert await site.young.copy_all() == 0
+        site.pair.run("a", "conntrack -F")
+        assert [site.events(name) for name in names] == [["new", "destroy"]] * len(names)
+
+    run(work)
+
+
+@pytest.mark.parametrize(("vip", "port"), KINDS)
+def test_a_lasting_connection_is_reported_once_after_the_delay_and_so_is_its_end(run, vip, port):
+    async def work(site):
+        marking = "type filter hook postrouting priority 0; ct mark set 0xffffffff;"
+        site.pair.run("a", f"nft 'table inet other {{ chain c {{ {marking} }}; }}'")
+        await site.configure(SHORT)
+        began = time.monotonic()
+        name, reader, writer = await site.connect_waiting(vip, port)
+        await site.sweep_until_copied(name)
+        assert time.monotonic() - began > SHORT - 0.02
+        await site.sweep()
+        assert site.events(name) == ["new", "open"]
+        (entry,) = (entry for *event, entry in site.entries() if event == [name, "open"])
+        assert entry[MARK] == b"\xff" * 4
+        writer.write_eof()
+        await reader.read()
+        await until(lambda: "ended" in site.events(name))
+
+    run(work)
+
+
+def test_a_download_that_its_client_has_half_closed_is_copied(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        name, reader, writer = await site.connect(VIP, DOWNLOAD)
+        writer.write_eof()
+        await reader.readexactly(5000)
+        assert site.events(name) == ["new"]
+        assert await site.young.copy_all() == 1
+        assert site.events(name)[:2] == ["new", "open"]
+
+    run(work)
+
+
+def test_before_a_move_young_connections_are_copied_and_new_ones_at_once(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        young = [(await site.connect(*kind))[0] for kind in KINDS]
+        assert await site.young.copy_all() == len(young)
+        await site.sweep()
+        later = [(await site.connect(*kind))[0] for kind in KINDS]
+        assert all("open" in site.events(name) for name in young + later)
+        site.young.resume()
+        await site.sweep()
+        assert site.events((await site.connect())[0]) == ["new"]
+
+    run(work)
+
+
+def test_without_the_daemon_connections_are_copied_at_once_and_it_finds_the_others_later(run):
+    async def work(site):
+        await site.configure(SHORT)
+        waiting, _, _ = await site.connect_waiting(VIP, GREETING)
+        await until(lambda: "expires" not in site.pair.run("a", f"nft list table inet {TABLE}"))
+        assert "open" in site.events((await site.connect())[0])
+        assert site.young.is_late
+        await site.sweep()
+        assert (site.young.is_late, site.events(waiting)) == (True, ["new"])
+        await site.search()
+        await site.sweep()
+        assert site.events(waiting) == ["new", "open"]
+
+    run(work)
+
+
+def test_with_a_full_set_connections_are_copied_at_once(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        keys = ", ".join(f"10.0.0.1 . 10.0.0.2 . {port} . 1" for port in range(MAX_ELEMENTS))
+        filling = f"add element inet {TABLE} young4 {{ {keys} }}"
+        site.pair.run("a", "nft -f -", data=filling)
+        assert "open" in site.events((await site.connect())[0])
+        assert site.events((await site.connect(VIP6))[0]) == ["new"]
+
+    run(work)
+
+
+def test_a_saved_ruleset_loads_and_the_connections_of_the_lost_set_are_copied(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        saved = site.pair.run("a", f"nft list table inet {TABLE}")
+        name, _, _ = await site.connect()
+        site.pair.run("a", "nft -f -", data=f"delete table inet {TABLE}\n{saved}")
+        await site.young.check_tables()
+        assert site.young.is_late
+        await site.search()
+        assert (site.young.is_late, site.events(name)) == (False, ["new", "open"])
+
+    run(work)
+
+
+def test_a_reload_without_the_keyword_copies_the_young_and_removes_the_table(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        name, _, _ = await site.connect()
+        await site.configure(0)
+        assert site.events(name) == ["new", "open"]
+        assert TABLE not in site.pair.run("a", "nft list tables")
+
+    run(work)
+
+
+def test_a_firewall_that_drops_the_lease_is_named(run):
+    async def work(site):
+        dropping = "type filter hook output priority 0; oif lo drop;"
+        site.pair.run("a", f"nft 'table inet other {{ chain c {{ {dropping} }}; }}'")
+        with pytest.raises(OperatorError, match=r"cannot send a segment to 127\.0\.0\.1"):
+            await site.configure(ENDLESS)
+        assert "open" in site.events((await site.connect())[0])
+
+    run(work)
