@@ -30,7 +30,7 @@ from lvskeeper.lab.pair import PRIORITIES, VIP4
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.synced import IPVS_TIMEOUTS, SYNC, SyncedPair, wait_until
 from lvskeeper.lab.toa import toa_place
-from lvskeeper.lab.topology import Laboratory, Plan, local_addresses, real_server
+from lvskeeper.lab.topology import VIPS4, Laboratory, Plan, local_addresses, real_server
 from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.lab.vm.machine import Machine
 from lvskeeper.lab.vm.runner import run_where_ipvs_is
@@ -147,7 +147,7 @@ def forwarding_share() -> float:
         throughput.route_clients(lab)
         with toa_place(Path(name)) as place:
             throughput.program(lab, throughput.lvskeeper_mode(1), place)
-        through = throughput.load(lab, f"http://{VIP4}/", 4, kept=False)
+        through = throughput.load(lab, f"http://{VIPS4[0]}/", 4, kept=False)
         fast_path.lay_cable(lab)
         direct = f"http://{real_server(1)[0]}:{throughput.SERVER_PORT}/"
         share = through - throughput.load(lab, direct, 4, kept=False)
