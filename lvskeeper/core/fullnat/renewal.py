@@ -38,7 +38,9 @@ class Sighting(NamedTuple):
     is_copy: bool
     has_ended: bool
     expires_at: float
-    """It changes with each packet, and with each refresh from the peer."""
+    """It changes with each packet."""
+    may_end: bool = True
+    """False if it may be a port forward of the administrator, which looks like a copy."""
 
 
 @final
@@ -76,6 +78,8 @@ class Renewals:
         self._known: dict[_Key, _Known] = {}
         self._adoptions = ADOPTING_PASSES
         self._passed_at = -inf
+        self._alone_since = inf
+        """Only a director that serves all connections sees their packets, and so their silence."""
 
     @property
     def adopts(self) -> bool:
@@ -87,9 +91,9 @@ class Renewals:
         """Whether it knows no connection, and expects none."""
         return not (self._known or self.adopts)
 
-    def make_due(self, *, has_left: bool) -> None:
+    def follow_role(self, now: float, *, has_left: bool, is_alone: bool) -> None:
         """Make a pass due; with *has_left*, the peer may now serve this director's connections."""
-        self._passed_at = -inf
+        self._passed_at, self._alone_since = -inf, now if is_alone else inf
         if has_left:
             self._adoptions = ADOPTING_PASSES
 
@@ -111,7 +115,7 @@ class Renewals:
     ) -> Plan:
         """Make a pass. With *is_synced*, a sync daemon creates an entry for each copy."""
         plan, before, self._known = Plan(), self._known, {}
-        for connection, is_copy, has_ended, expires_at in sightings:
+        for connection, is_copy, has_ended, expires_at, may_end in sightings:
             key = connection.client, connection.virtual
             if has_ended:
                 if key in before:
@@ -127,9 +131,8 @@ class Renewals:
             known.has_entry |= self.adopts or (is_synced and is_copy)
             if known.has_entry or (serves and is_copy):
                 self._known[key] = known
-            if now - known.changed_at >= timeout:
-                if is_copy:
-                    plan.silent.append(connection)
+            if is_copy and may_end and now - max(known.changed_at, self._alone_since) >= timeout:
+                plan.silent.append(connection)
             elif known.has_entry and self._renews(is_copy=is_copy, is_new=not old, serves=serves):
                 plan.renew.append(known.connection)
         self._forget(before, plan, timeout, now, serves=serves)

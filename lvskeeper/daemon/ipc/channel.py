@@ -86,6 +86,8 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
     """Send connections instead of receiving them."""
     others: bool = False
     """Whether this router is master of another instance."""
+    alone: bool = False
+    """Whether it is master of all instances, so that no peer serves a connection."""
 
 
 @final

@@ -1,5 +1,7 @@
 """Which entries of IPVS are renewed, and which connections end."""
 
+import pytest
+
 from lvskeeper.core.fullnat.renewal import ADOPTING_PASSES, PASSES, Plan, Renewals, Sighting
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import DestKey, Forward, Protocol
@@ -19,15 +21,21 @@ class Director:
         for _ in range(ADOPTING_PASSES):
             self.look(serves=False)
 
-    def look(self, *connections, serves, copy=True, ended=False, silent=False, synced=False):
+    def look(
+        self, *connections, serves, copy=True, ended=False, silent=False, synced=False, may_end=True
+    ):
         self.now += STEP
         expires_at = 432_000 + (0 if silent else self.now)
-        found = [Sighting(connection, copy, ended, expires_at) for connection in connections]
+        found = [Sighting(each, copy, ended, expires_at, may_end) for each in connections]
         return self.renewals.plan(found, TIMEOUT, self.now, serves=serves, is_synced=synced)
+
+    def change(self, *, has_left=False, alone=False):
+        self.renewals.follow_role(self.now + STEP, has_left=has_left, is_alone=alone)
+        return self
 
     def leave(self):
         """Give up the role with one connection, which the peer's copy then replaces."""
-        self.renewals.make_due(has_left=True)
+        self.change(has_left=True)
         assert self.look(OPEN, serves=False, copy=False) == Plan(renew=[OPEN])
         assert self.look(OPEN, serves=False) == Plan(renew=[OPEN])
         return self
@@ -36,7 +44,7 @@ class Director:
 def test_a_connection_is_renewed_on_its_first_director_through_any_moves():
     director = Director().leave()
     for serves in (False, True, True, False, True):
-        director.renewals.make_due(has_left=not serves)
+        director.change(has_left=not serves, alone=serves)
         assert director.look(OPEN, serves=serves) == Plan(renew=[OPEN])
 
 
@@ -73,14 +81,30 @@ def test_one_dump_may_miss_a_connection():
 
 
 def test_a_silent_copy_ends_after_the_timeout_and_not_before():
-    director = Director()
+    director = Director().change(alone=True)
     plans = [director.look(OPEN, serves=True, silent=True) for _ in range(PASSES + 1)]
     assert plans == [*[Plan()] * PASSES, Plan(silent=[OPEN])]
+
+
+@pytest.mark.parametrize("serves", [False, True], ids=["backup", "master of some instances"])
+def test_a_copy_that_the_peer_may_serve_is_never_silent_and_a_move_starts_the_time(serves):
+    director = Director().leave()
+    for _ in range(3 * PASSES):
+        assert director.look(OPEN, serves=serves, silent=True) == Plan(renew=[OPEN])
+    director.change(alone=True)
+    plans = [director.look(OPEN, serves=True, silent=True) for _ in range(PASSES + 1)]
+    assert plans == [*[Plan(renew=[OPEN])] * PASSES, Plan(silent=[OPEN])]
+
+
+def test_what_may_be_a_port_forward_does_not_end():
+    director = Director().change(alone=True)
+    for _ in range(3 * PASSES):
+        assert director.look(OPEN, serves=True, silent=True, may_end=False) == Plan()
 
 
 def test_a_pass_is_due_three_times_in_a_timeout_and_after_a_move():
     director = Director()
     renewals, now = director.renewals, director.now
     assert [renewals.is_due(TIMEOUT, now + later) for later in (299, 300)] == [False, True]
-    renewals.make_due(has_left=False)
+    director.change()
     assert renewals.is_due(TIMEOUT, now)

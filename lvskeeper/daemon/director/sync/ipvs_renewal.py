@@ -49,9 +49,10 @@ class IpvsRenewal(Component):
 
     def follow_role(self, role: SyncRole) -> None:
         """Note the state of VRRP; there is no pass before the first."""
-        old, self._role = self._role or role, role
-        self._has_changed |= old != role
+        old = self._role or role
+        self._has_changed |= self._role is None or old != role
         self._has_left |= old.master > role.master or old.others > role.others
+        self._role = role
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -80,13 +81,13 @@ class IpvsRenewal(Component):
         if not (self._is_needed and self._role):
             self._has_failed = False
             return
-        if self._has_changed or self._has_failed:
-            self._renewals.make_due(has_left=self._has_left)
-            self._has_changed = self._has_left = False
         timeouts, now = self._director.client.timeouts(), time.monotonic()
+        if self._has_changed:
+            self._renewals.follow_role(now, has_left=self._has_left, is_alone=self._role.alone)
+            self._has_changed = self._has_left = False
         known = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
         timeout = known.get(self._protocol, SCTP_TIMEOUT)
-        if self._renewals.is_due(timeout, now):
+        if self._has_failed or self._renewals.is_due(timeout, now):
             self._has_failed = True
             await self._make_pass(self._director.spec, timeout, now)
             self._has_failed = False
@@ -107,7 +108,7 @@ class IpvsRenewal(Component):
         made = await asyncio.to_thread(plan)
         if self._closed.is_set():
             return
-        if made.silent and serves and self._role and self._role.master:
+        if made.silent and not self._has_changed:
             await asyncio.to_thread(_end, made.silent)
         if made.renew or made.expire:
             await self._sync.send_to_own_kernel(made.renew, made.expire, lambda: not self._serves)
@@ -124,7 +125,8 @@ def _sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> 
             connection = services.connection(protocol, *entry.ends)
             if connection is not None and connection.forward in TRANSLATING:
                 expires_at = time.monotonic() + entry.timeout
-                yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at)
+                may_end = services.names_port(connection)
+                yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at, may_end)
 
 
 def _end(connections: Iterable[OpenConnection]) -> None:

@@ -13,6 +13,9 @@ class ServiceLookup:
 
     def __init__(self, spec: DirectorSpec) -> None:
         self._forwards: dict[tuple[ServiceKey, bytes], Forward] = {}
+        self._ports = {
+            (key.address, key.port) for virtual in spec.virtual_servers for key in virtual.keys
+        }
         self._marks: dict[DestKey, ServiceKey] = {}
         self._found: dict[tuple[Protocol, DestKey, DestKey], tuple[Forward, int] | None] = {}
         for virtual in spec.virtual_servers:
@@ -33,6 +36,10 @@ class ServiceLookup:
             self._found[path] = self._find(*path)
         found = self._found[path]
         return found and OpenConnection(protocol, client, virtual, server, *found)
+
+    def names_port(self, connection: OpenConnection) -> bool:
+        """Return whether a service has this very address and port, and not a mark or all ports."""
+        return connection.virtual in self._ports
 
     def _find(
         self, protocol: Protocol, virtual: DestKey, server: DestKey

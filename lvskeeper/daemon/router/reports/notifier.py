@@ -115,7 +115,8 @@ class VrrpNotifier:
             self._masters.add(name)
         else:
             self._masters.discard(name)
-        role = SyncRole(followed in self._masters, len(self._masters) > (followed in self._masters))
+        count, leads = len(self._masters), followed in self._masters
+        role = SyncRole(leads, others=count > leads, alone=count >= len(self._spec.instances))
         if followed and (name == followed or role != self._role):
             self._role = role
             self._send(role)
