@@ -7,7 +7,7 @@ fast, and their length shows the family.
 import re
 from functools import lru_cache
 from ipaddress import IPv6Address, ip_address
-from typing import NewType
+from typing import Final, NewType
 
 Address = NewType("Address", bytes)
 """Packed network address, 4 or 16 bytes."""
@@ -19,11 +19,18 @@ _BYTES = tuple(map(str, range(256)))
 
 CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 """Characters that move the cursor, end a line or change the text direction."""
+MAX_REASON: Final = 200
+"""Characters of the reason that an operator gives with an order."""
 
 
 def escape_controls(text: str) -> str:
     r"""Return *text* with escapes for its control characters: a line break is ``\n``."""
     return CONTROL.sub(lambda found: found[0].encode("unicode_escape").decode(), text)
+
+
+def stored(text: str) -> str:
+    """Return *text* as an order stores it: escaped and truncated."""
+    return escape_controls(text)[:MAX_REASON]
 
 
 def parse_address(text: str) -> Address:

@@ -10,6 +10,7 @@ from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import msgspec
 import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
@@ -26,7 +27,6 @@ from lvskeeper.core.fullnat.ruleset import render
 from lvskeeper.core.ipvs.overrides import Book, Kind, Order, Subject
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.compile.director import compile_director
-from lvskeeper.daemon.control.status_page import without_commands
 from lvskeeper.daemon.director.base.desired_ruleset import ruleset_of
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.notify.mail_message import compose, parse_mail_address
@@ -38,6 +38,7 @@ from lvskeeper.observe.logs.keepalived_log import lines_of
 from lvskeeper.observe.logs.render import LogFormat, make_emit
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
+from lvskeeper.observe.views.public import public
 from lvskeeper.observe.views.snapshot import Snapshot
 
 NAMES = st.one_of(
@@ -144,7 +145,7 @@ def test_a_name_arrives_whole_or_is_refused(name: str) -> None:
     assert seen.router is not None
     router = replace(seen.router, instances=(replace(seen.router.instances[0], name=name),))
     seen = replace(seen, router=router)
-    shown = json.loads(without_commands(seen))
+    shown = msgspec.to_builtins(public(seen))
     assert shown["router"]["instances"][0]["name"] == name
     (state,) = (
         family

@@ -13,40 +13,51 @@ from lvskeeper import __version__
 from lvskeeper.cli.keepalived_options import add_signum
 from lvskeeper.errors import ExitStatus, OperatorError
 
-COMMANDS: Final = {
-    "run": "run the daemon in the foreground",
-    "check": "check a configuration file",
-    "rehearse": "play each single failure of a pair, and say which ones clients would not survive",
-    "convert": "convert a configuration: keepalived.conf to YAML, or back",
-    "schema": "print the JSON schema of the YAML form",
-    "status": "show the state of a running daemon",
-    "events": "show the latest events, and follow them",
-    "top": "watch a running daemon on the full screen",
-    "metrics": "print the metrics, or write them for node_exporter",
-    "dump": "write the last minutes to a file: events, adverts, probes",
-    "replay": "show a file that dump wrote, and repeat its VRRP decisions",
-    "reload": "apply the changed configuration file",
-    "confirm": "keep the configuration that reload --confirm applied",
-    "restart": "restart the service if its file is accepted, and keep the connections",
-    "drain": "take a real server out of service without cutting its connections",
-    "undrain": "give a drained real server its weight back",
-    "weight": "change the weight of a real server at runtime",
-    "disable": "take a virtual server out of service without cutting its connections",
-    "enable": "put a disabled virtual server back into service",
-    "deny": "refuse an address at all virtual servers, here and on the other nodes",
-    "undeny": "serve a denied address again",
-    "handover": "send the clients of this director to its peer or cluster, before a reboot",
-    "explain": "explain why something is in its state, or what a code of check means",
-    "plan": "show what a configuration would change in this kernel",
-    "trace": "follow a client through this director, and say what stops it",
-    "doctor": "check whether this machine is ready, and say how to fix what is not",
-    "cleanup": "remove what a dead daemon left in the kernel",
-    "setup": "install the systemd service, after an installation with pip or pipx",
-    "pair": "make the files with which two directors share their state and their orders",
-    "toa": "on a real server: let applications see the client behind FULLNAT",
-    "ipvs": "manage the kernel's IPVS table with the commands of ipvsadm",
-    "demo": "watch lvskeeper work in a laboratory that leaves no trace",
+GROUPS: Final = {
+    "prepare a file": {
+        "check": "check a configuration file",
+        "rehearse": "simulate each single failure of a pair, and say which cause an outage",
+        "plan": "show what a configuration would change in this kernel",
+        "convert": "convert a configuration: keepalived.conf to YAML, or back",
+        "schema": "print the JSON schema of the YAML form",
+        "pair": "make the files with which two directors share their state and their orders",
+    },
+    "run the daemon": {
+        "run": "run the daemon in the foreground",
+        "reload": "apply the changed configuration file",
+        "confirm": "keep the configuration that reload --confirm applied",
+        "restart": "restart the service if its file is accepted, and keep the connections",
+        "doctor": "check whether this machine is ready, and say how to fix what is not",
+        "setup": "install the systemd service, after an installation with pip or pipx",
+        "cleanup": "remove what a dead daemon left in the kernel",
+    },
+    "see what it does": {
+        "status": "show the state of a running daemon",
+        "explain": "explain the problems, why something is in its state, or a code of check",
+        "events": "show the latest events, and follow them",
+        "top": "watch a running daemon on the full screen",
+        "trace": "follow a client through this director, and say what stops it",
+        "metrics": "print the metrics, or write them for node_exporter",
+        "dump": "write the last minutes to a file: events, adverts, probes",
+        "replay": "show a file that dump wrote, and repeat its VRRP decisions",
+    },
+    "give orders": {
+        "drain": "take a real server out of service without cutting its connections",
+        "undrain": "give a drained real server its weight back",
+        "weight": "change the weight of a real server at runtime",
+        "disable": "take a virtual server out of service without cutting its connections",
+        "enable": "put a disabled virtual server back into service",
+        "deny": "refuse an address at all virtual servers, here and on the other nodes",
+        "undeny": "serve a denied address again",
+        "handover": "send the clients of this director to its peer or cluster, before a reboot",
+    },
+    "other tools": {
+        "ipvs": "manage the kernel's IPVS table with the commands of ipvsadm",
+        "toa": "on a real server: let applications see the client behind FULLNAT",
+        "demo": "watch lvskeeper work in a laboratory that leaves no trace",
+    },
 }
+COMMANDS: Final = {name: summary for group in GROUPS.values() for name, summary in group.items()}
 
 _FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT})
 
@@ -84,17 +95,25 @@ def build_parser(only: str | None = None) -> argparse.ArgumentParser:
     parser.add_argument("-V", "--version", action="version", version=f"lvskeeper {__version__}")
     # Without prog, argparse would format the usage to find it.
     commands = parser.add_subparsers(
-        dest="command", required=True, metavar="COMMAND", prog="lvskeeper"
-    )
+        dest="command", required=True, metavar="COMMAND", prog="lvskeeper", title="commands",
+        description=_listing(), help="one of these; `lvskeeper help COMMAND` shows its options",
+    )  # fmt: skip
     wanted = {only: COMMANDS[only]} if only else COMMANDS
     for name, summary in wanted.items():
         text = f"{summary[:1].upper()}{summary[1:]}."
-        command = commands.add_parser(name, help=summary, description=text)
+        command = commands.add_parser(name, description=text)
         if only != "":
             module = importlib.import_module(f"lvskeeper.cli.commands.{name}")
             module.add_arguments(command)
             command.set_defaults(run=module.run, refuse=command.error)
     return parser
+
+
+def _listing() -> str:
+    return "\n\n".join(
+        "\n".join((f"{title}:", *(f"  {name:<9} {summary}" for name, summary in group.items())))
+        for title, group in GROUPS.items()
+    )
 
 
 def main(arguments: Sequence[str] | None = None, **settings: object) -> int:

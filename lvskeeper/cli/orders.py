@@ -16,7 +16,7 @@ from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.views.snapshot import Snapshot
-from lvskeeper.units import format_count
+from lvskeeper.units import MAX_REASON, format_count
 
 T = TypeVar("T")
 
@@ -84,7 +84,13 @@ def add_reason(
     parser: argparse.ArgumentParser, meaning: str = "text that status shows with it"
 ) -> None:
     """Declare why an order is given."""
-    parser.add_argument("--reason", "--why", default="", metavar="TEXT", help=meaning)
+    parser.add_argument(
+        "--reason",
+        "--why",
+        default="",
+        metavar="TEXT",
+        help=f"{meaning}; at most {MAX_REASON} characters",
+    )
 
 
 def add_force(parser: argparse.ArgumentParser) -> None:
@@ -121,7 +127,7 @@ def carry_out(
     text = args.output == "text"
     wanted = {name: value for name, value in fields.items() if value is not None}
     lifts = action in ("undrain", "enable")
-    before = client.get("/overrides", OverridesView).orders if lifts else ()
+    before = client.get("/overrides", OverridesView).orders if lifts or text else ()
     given: list[OrderView] = []
     lifted: list[Lifted] = []
     last = OverridesView(0.0, ())
@@ -132,7 +138,7 @@ def carry_out(
             given += last.orders
             if text:
                 for order in last.orders:
-                    print(describe(order), flush=True)
+                    print(describe(order) + _replaced(order, before), flush=True)
     finally:
         if lifts:
             lifted = _lifted(client, before)
@@ -154,19 +160,30 @@ def carry_out(
     return status
 
 
+def _replaced(order: OrderView, before: Sequence[OrderView]) -> str:
+    """Return a note if *order* has ended a weight: a server has one order at a time."""
+    subject = order.virtual_server, order.real_server
+    for old in before:
+        if (old.virtual_server, old.real_server) == subject and old.override.kind == "weight":
+            ended = f"; this ends the order `weight {old.override.weight}`"
+            return ended if order.override.kind != "weight" else ""
+    return ""
+
+
 def _nodes(answer: OverridesView) -> dict[str, object]:
     return {"nodes": answer.nodes} if answer.shared else {}
+
+
+def unreached(name: str, why: str) -> str:
+    """Return the note about a director that lacks an order."""
+    return f"cannot reach {name} ({why}). It gets the order when it is back"
 
 
 def _say_where(client: Client, answer: OverridesView, *, quiet: bool) -> int:
     """Say on which directors the orders hold; return the exit status."""
     if not quiet and (reached := [name for name, why in answer.nodes.items() if not why]):
         print(f"also on {', '.join(reached)}", flush=True)
-    notes = [
-        f"{name} does not have the order yet, and fetches it when it can: {why}"
-        for name, why in answer.nodes.items()
-        if why
-    ]
+    notes = [unreached(name, why) for name, why in answer.nodes.items() if why]
     status = ExitStatus.TIMED_OUT if notes else ExitStatus.OK
     if answer.not_stored:
         notes.append(f"the order holds, but is not stored: {answer.not_stored}")

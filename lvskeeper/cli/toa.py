@@ -31,9 +31,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "are; status: show the trusted addresses and counters",
     )  # fmt: skip
     parser.add_argument(
-        "--trust", nargs="+", type=_network, default=[], metavar="LIP",
-        help="enable: local addresses (LIPs) of the directors, or networks of them; others could "
-        "forge a client's address",
+        "--trust", nargs="+", type=_networks, default=[], metavar="LIP",
+        help="enable: local addresses (LIPs) of the directors, or networks or ranges of them; "
+        "others could forge a client's address",
     )  # fmt: skip
     parser.add_argument(
         "--cgroup", type=Path, metavar="DIR",
@@ -54,13 +54,13 @@ def run(args: argparse.Namespace) -> int:
     """Carry out the action; return the exit status."""
     match args.action:
         case "enable":
-            if not args.trust:
+            if not (trusted := [network for word in args.trust for network in word]):
                 raise OperatorError(
                     "enable needs --trust",
                     status=ExitStatus.CONFIG,
                     hint="Name the LIPs of the directors, as in --trust 10.0.0.10 10.0.0.11.",
                 )
-            toa_server.enable(args.trust, args.cgroup or toa_server.root_cgroup(), args.pins)
+            toa_server.enable(trusted, args.cgroup or toa_server.root_cgroup(), args.pins)
         case "disable":
             if not toa_server.disable(args.pins):
                 print("TOA is not enabled")
@@ -109,8 +109,21 @@ _MEANINGS: Final = {
 }
 
 
-def _network(text: str) -> toa_server.Network:
+def _networks(word: str) -> list[toa_server.Network]:
+    """Return the networks in *word*: several with commas, or a range as in local_address_group."""
     try:
-        return ipaddress.ip_network(text)
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(str(error)) from None
+        return [network for part in word.split(",") if part for network in _network_or_range(part)]
+    except (ValueError, TypeError) as error:
+        raise argparse.ArgumentTypeError(f"'{word}': {error}") from None
+
+
+def _network_or_range(text: str) -> list[toa_server.Network]:
+    head, dash, tail = text.partition("-")
+    if not dash:
+        return [ipaddress.ip_network(text)]
+    first = ipaddress.ip_address(head)
+    if "." not in tail and ":" not in tail:
+        tail = str(
+            ipaddress.ip_address(first.packed[:-1] + bytes([int(tail, 16 if ":" in head else 10)]))
+        )
+    return list(ipaddress.summarize_address_range(first, ipaddress.ip_address(tail)))

@@ -17,7 +17,9 @@ from textual.widgets import DataTable, Footer, RichLog, Static, TabbedContent, T
 from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.event_ring import Entry, EventsView
-from lvskeeper.observe.status.text import SECTIONS, render_daemon, summary
+from lvskeeper.observe.status.problem_list import list_problems
+from lvskeeper.observe.status.problem_text import briefly, headline, verdict
+from lvskeeper.observe.status.text import SECTIONS
 from lvskeeper.observe.views.snapshot import Snapshot
 
 TITLES: Final = {
@@ -25,6 +27,8 @@ TITLES: Final = {
     "lips": "LIPs", "sync": "Sync", "bfd": "BFD",
 }  # fmt: skip
 """Titles of the tables; all of them fit into 80 columns."""
+MAX_PROBLEMS: Final = 5
+"""Lines for problems above the tables."""
 SHORT: Final = 30
 """Screens with fewer lines show less above and below the table."""
 KINDS: Final = {"vrrp": "instance", "bfd": "bfd", "vs": "vs", "rs": "rs"}
@@ -177,10 +181,7 @@ class TopApp(App[None]):
         self._fill()
 
     def _head(self, snapshot: Snapshot) -> str:
-        if self.size.height >= SHORT:
-            return f"{summary(snapshot)}\n{render_daemon(snapshot, time.monotonic()).rstrip()}"
-        problems = [f"\n{problem.message}" for problem in snapshot.problems]
-        return f"{snapshot.daemon.host}: {summary(snapshot)}{''.join(problems)}"
+        return head_text(snapshot, 1 if self.size.height < SHORT else MAX_PROBLEMS)
 
     def forget(self, why: str) -> None:
         """Clear the tables, and show why the daemon does not answer."""
@@ -257,6 +258,16 @@ def _first_table(snapshot: Snapshot) -> str:
     if wrong:
         return wrong[0]
     return "vs" if rows["vs"] and not rows["vrrp"] else "vrrp"
+
+
+def head_text(snapshot: Snapshot, lines: int) -> str:
+    """Return the verdict, and the problems in at most so many more *lines*."""
+    problems = list_problems(snapshot)
+    whole = problems if len(problems) <= lines else problems[: lines - 1]
+    shown = [f"{snapshot.daemon.host}: {verdict(snapshot, problems)}"]
+    shown += (f"PROBLEM: {headline(problem)}" for problem in whole)
+    shown.append(briefly(problems[len(whole) :]))
+    return "\n".join(filter(None, shown))
 
 
 def _short_line(entry: Entry) -> str:

@@ -7,7 +7,7 @@ It is either ``lvskeeper.service``, or a daemon under the name keepalived, usual
 import argparse
 import contextlib
 from pathlib import Path
-from typing import NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from lvskeeper.cli.defaults import DEFAULT_FILE, DEFAULT_RUN_DIR
 from lvskeeper.cli.running_daemons import (
@@ -18,6 +18,8 @@ from lvskeeper.cli.running_daemons import (
 )
 from lvskeeper.daemon.compile import service as units
 from lvskeeper.daemon.compile.service import DROP_IN, Service
+
+KEEPALIVED_FOLDER: Final = Path("/etc/keepalived")
 
 
 @final
@@ -72,11 +74,14 @@ def what_runs(file: Path | None = None, run_dir: Path | None = None) -> Installa
     run_dir = run_dir or usual_run_dir()
     own = _own_service()
     runs = keepalived_words(run_dir) is not None
-    if not (runs or DROP_IN.exists()):
+    folder = file and file.absolute().parent
+    is_switched = runs or DROP_IN.exists()
+    if not is_switched and (folder != KEEPALIVED_FOLDER or folder == own.file.parent):
         return own
     other = under_keepalived_s_name(run_dir)
+    if not is_switched:  # keepalived's own file, which the drop-in would read
+        return other if other.service is not None else own
     found = (other, own) if runs or _rank(other) > _rank(own) else (own, other)
-    folder = file and file.absolute().parent
     return next(
         (installation for installation in found if installation.file.parent == folder), found[0]
     )

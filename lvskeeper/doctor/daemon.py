@@ -3,40 +3,42 @@
 from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.daemon.compile.service import UNIT, Service
-from lvskeeper.doctor.findings import Finding, carried, problem
+from lvskeeper.daemon.compile.service import Service
+from lvskeeper.doctor.findings import Finding, carried, problem, warning
 from lvskeeper.doctor.weights import weights
-from lvskeeper.observe.status.kernel_state import misplaced_vips
-from lvskeeper.observe.views.role_title import role_title
+from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
+from lvskeeper.observe.status.problem_list import OFTEN, ProblemEntry, list_problems
+from lvskeeper.observe.status.problem_text import headline
 from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot
-from lvskeeper.units import format_count, format_duration
+from lvskeeper.units import format_count
 
-OFTEN: Final = 3
-"""This many restarts indicate a persistent problem."""
+_TOPICS: Final = {
+    ProblemKind.SNMP_FAILS: "SNMP",
+    ProblemKind.ADDRESS_MISSING: "VIPs",
+    ProblemKind.ADDRESS_ON_BACKUP: "VIPs",
+    ProblemKind.FIREWALL: "firewall",
+    ProblemKind.SYNC_CUTS: "fail-over",
+}
 _BETWEEN: Final = frozenset({"activating", "deactivating"})
 """The unit is ``deactivating`` while ``ExecStopPost`` runs after a failure."""
 
 
-def running(snapshot: Snapshot, unit: str = UNIT) -> Iterator[Finding]:
+def running(snapshot: Snapshot) -> Iterator[Finding]:
     """Yield what a running daemon reports about itself."""
-    daemon, log = snapshot.daemon, _log_of(unit)
-    for role in daemon.roles:
-        if role.deaths >= OFTEN:
-            text = f"the {role_title(role.name)} has died {role.deaths} times in the last"
-            yield problem("daemon", f"{text} {format_duration(DEATH_TIMEOUT)}", log)
-    yield from (problem("daemon", reported.message, log) for reported in snapshot.problems)
-    for refusal in snapshot.refusals:
-        yield problem(
-            "daemon", f"it runs, but {refusal.text}", f"({refusal.hint})" if refusal.hint else ""
-        )
-    if daemon.snmp_problem:
-        yield problem("SNMP", f"the daemon reports: {daemon.snmp_problem}", log)
-    for text in misplaced_vips(snapshot):
-        yield problem("VIPs", text, "(lvskeeper explain instance NAME)")
+    for entry in list_problems(snapshot):
+        report = problem if entry.kind.is_defect or entry.cost is Cost.OUTAGE else warning
+        yield report(_TOPICS.get(entry.kind, "daemon"), headline(entry), _step(entry, snapshot))
     if snapshot.router is not None:
         yield from weights(snapshot.router.instances)
-    if snapshot.director is not None and snapshot.director.state_sync is not None:
-        yield carried(snapshot.director.state_sync)
+    sync = snapshot.director.state_sync if snapshot.director else None
+    if sync is not None and sync.keeps is not False:
+        yield carried(sync)
+
+
+def _step(entry: ProblemEntry, snapshot: Snapshot) -> str:
+    rules = snapshot.director.blocking if snapshot.director else ()
+    commands = (rule.command for rule in rules if str(rule) == entry.cause)
+    return next(commands, f"({entry.step})")
 
 
 def restarts(service: Service, age: float | None) -> Iterator[Finding]:

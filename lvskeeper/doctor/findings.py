@@ -12,6 +12,8 @@ from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.own_packets import OwnPackets
+from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.observe.views.director import StateSyncView
 from lvskeeper.units import Address, format_count
 
@@ -65,6 +67,7 @@ class Router:
     version: int = 3
     excluded: frozenset[Address] = frozenset()
     """Addresses that are in no advert: ``virtual_ipaddress_excluded``."""
+    interval: float = 1.0
 
     @property
     def advertised(self) -> frozenset[Address]:
@@ -138,6 +141,9 @@ class Needs:
     """Errors about tracked scripts that cannot start."""
     director: DirectorSpec | None = None
     """The virtual servers, for the firewalls that they must pass."""
+    own_packets: tuple[OwnPackets, ...] = ()
+    """What the directors send each other."""
+    web: WebSpec | None = None
     refused: tuple[str, ...] = ()
     """Warnings about entries of VRRP instances that the kernel refuses."""
     behind: Mapping[str, tuple[Address, ...]] = field(default_factory=dict)
@@ -214,11 +220,10 @@ def _advice(command: str) -> str:
 
 
 def carried(sync: StateSyncView) -> Finding:
-    """Return whether a fail-over now would keep connections, according to a running daemon."""
+    """Return that a fail-over now would keep connections, or that the daemon does not know yet."""
     known = f"{sync.own} own connections, {sync.from_peer} received from the peer"
     if sync.keeps:
         which = f" older than {sync.copy_after:g} s" if sync.copy_after else ""
         return Finding("fail-over", Grade.OK, f"it would keep connections{which} now ({known})")
-    reasons = "; ".join(sync.doubts) or "the state is not known yet"
-    text = f"it would cut connections now: {reasons} ({known})"
+    text = f"it is not known yet whether it would keep connections ({known})"
     return Finding("fail-over", Grade.WARNING, text, "lvskeeper status sync -o wide")

@@ -1,41 +1,82 @@
-"""Check the firewalls of this machine: which rules stop the clients of virtual servers."""
+"""Check the firewalls of this machine: which rules stop clients, or the other directors."""
 
 import asyncio
+import socket
 from collections.abc import Iterator
+from ipaddress import ip_address, ip_network
+from itertools import product
 
+from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.firewall.listing import FirewallTable
+from lvskeeper.core.firewall.peers import PeerFlow, stopping_rules
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.netlink.rtnetlink import index_of, ways_out
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
+from lvskeeper.units import NO_ADDRESS, Address
 
 
 def firewalls(needs: Needs) -> Iterator[Finding]:
-    """Yield the rules of other programs that stop all clients of a virtual server."""
-    spec = needs.director
-    if spec is None:
+    """Yield the rules of other programs that stop all clients of a service, or a peer's packets."""
+    if needs.director is None and not needs.own_packets and needs.web is None:
         return
     try:
         tables = asyncio.run(read_firewalls())
-        ways = read_ways(spec)
+        of_clients = _of_clients(needs, tables)
+        of_peers = stopping_rules(tables, _flows(needs)) if tables else ()
     except OperatorError as error:
         if error.status is not ExitStatus.UNSUPPORTED:
             yield warning("firewall", error.message, f"({error.hint})" if error.hint else "")
         return
+    for rule in (*of_clients, *of_peers):
+        yield problem("firewall", str(rule), rule.command)
+    if not tables:
+        yield ok("firewall", "no rules of other programs")
+    elif not (of_clients or of_peers):
+        names = ", ".join(f"{table.family} {table.name}" for table in tables)
+        tested = ["clients"] * bool(needs.director) + ["other directors"] * bool(needs.own_packets)
+        yield ok("firewall", f"no rule in {names} stops all {' or '.join(tested) or 'scrapes'}")
+
+
+def _of_clients(needs: Needs, tables: tuple[FirewallTable, ...]) -> tuple[BlockingRule, ...]:
+    if (spec := needs.director) is None:
+        return ()
+    ways = read_ways(spec)
     # The daemon sets this sysctl if a service needs it, so it need not have its value yet.
     tracked = read_number(CONNTRACK.name) == 1
     if needs.manages_sysctls and ("conntrack", 0) not in spec.sysctls:
         tracked = tracked or bool(needs.fullnat) or needs_tracking(spec, tables, ways)
-    found = find_blocking(spec, tables, ways, tracked=tracked)
-    for rule in found:
-        yield problem("firewall", str(rule), rule.command)
-    if not found:
-        yield ok("firewall", _names(tables))
+    return find_blocking(spec, tables, ways, tracked=tracked)
 
 
-def _names(tables: tuple[FirewallTable, ...]) -> str:
-    if not tables:
-        return "no rules of other programs"
-    names = ", ".join(f"{table.family} {table.name}" for table in tables)
-    return f"the rules in {names} let clients pass"
+def _flows(needs: Needs) -> Iterator[PeerFlow]:
+    """Yield what must arrive here, and leave; flows without a known interface are left out."""
+    for kind in needs.own_packets:
+        if kind.on_link:
+            sizes = {
+                16 if router.family == 6 else 4
+                for router in needs.routers
+                if router.device == kind.device
+            }
+        else:
+            sizes = {len(kind.address)} - {0}  # an external conntrackd has its own link
+        if device := kind.device or _device_to(kind.address):
+            for size, is_sent in product(sizes, (False, True)):
+                yield PeerFlow(
+                    kind.purpose, kind.protocol, kind.port, size, kind.address, device, is_sent
+                )
+    if (web := needs.web) and not (own := ip_address(web.address)).is_loopback:
+        clients = (ip_network(text) for text in web.allowed)
+        for network in clients:
+            first = Address(network.network_address.packed)
+            if (own.version == 6 or network.version == 4) and (device := _device_to(first)):
+                client = first if network.num_addresses == 1 else NO_ADDRESS
+                yield PeerFlow("requests", Protocol.TCP, web.port, len(first), client, device)
+
+
+def _device_to(address: Address) -> str:
+    index = ways_out([address])[address] if any(address) else 0
+    return "" if index in {0, index_of("lo")} else socket.if_indextoname(index)

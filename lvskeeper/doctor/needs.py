@@ -78,6 +78,7 @@ def needs_of(
                 config.accept or config.spec.owner,
                 config.spec.version,
                 frozenset(held.address for held in config.addresses) - {*config.spec.addresses},
+                config.spec.interval,
             )
             for config in instances
         ),
@@ -180,11 +181,13 @@ def examine(
             virtual_addresses.silent,
         ):  # fmt: skip
             found += net(needs, network)
-        found += virtual_addresses.holders(needs, network, listen)
+        silent: set[Router] = set()
+        of_routers = list(doctor_net.virtual_routers(needs, network, listen, silent))
+        found += virtual_addresses.holders(needs, network, listen, silent)
         if listen > 0:
             found += clients_way(needs, network)
             found += proxy_servers(needs)
-        found += doctor_net.virtual_routers(needs, network, listen)
+        found += of_routers
         found += doctor_bfd.neighbours(needs, listen)
         programs = doctor_net.programs_here()
         found += doctor_bfd.others(needs, programs)

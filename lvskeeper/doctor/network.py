@@ -170,8 +170,13 @@ def ways(needs: Needs, network: Network) -> Iterator[Finding]:
         )
 
 
-def virtual_routers(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]:
-    """Receive adverts for *seconds*, and yield the virtual routers that send them."""
+def virtual_routers(
+    needs: Needs, network: Network, seconds: float, silent: set[Router] | None = None
+) -> Iterator[Finding]:
+    """Receive adverts for *seconds*, and yield the virtual routers that send them.
+
+    It adds to *silent* the routers for which another master would have been received, but was not.
+    """
     if seconds <= 0:
         return
     devices = needs.devices or tuple(
@@ -189,8 +194,18 @@ def virtual_routers(needs: Needs, network: Network, seconds: float) -> Iterator[
         return
     for (device, family, vrid, source), received in sorted(adverts.items()):
         yield _examine(needs, network, (device, family, vrid), source, received)
+    others = {where[:3] for where in adverts if not network.device_of(where[3])}
+    if silent is not None:
+        silent.update(
+            router
+            for router in needs.routers
+            if router.device in devices
+            and router.interval < seconds
+            and (router.device, router.family, router.vrid) not in others
+        )
     if not adverts:
-        yield ok("VRRP", f"received no adverts on {', '.join(devices)} in {seconds:g} s")
+        where = ", ".join(devices)
+        yield ok("VRRP", f"no adverts of another router arrive on {where} within {seconds:g} s")
 
 
 def _listen(

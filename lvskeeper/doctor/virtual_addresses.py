@@ -8,9 +8,9 @@ from itertools import islice
 from typing import Final
 
 from lvskeeper.core.ipvs.types import Forward
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem, sampled, warning
+from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, sampled, warning
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.netlink.rtnetlink import ways_out
+from lvskeeper.kernel.netlink.rtnetlink import FAR_AWAY, RouteClient, index_of, ways_out
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, own_tables
@@ -117,8 +117,13 @@ def _blocked() -> frozenset[str]:
     )
 
 
-def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]:
-    """Yield virtual addresses that several hosts have, after a request on each link."""
+def holders(
+    needs: Needs, network: Network, seconds: float, silent: Collection[Router] = ()
+) -> Iterator[Finding]:
+    """Yield virtual addresses that the wrong hosts have, after a request on each link.
+
+    No other master advertises for the routers in *silent*.
+    """
     if seconds <= 0:
         return
     by_link: defaultdict[str, list[Address]] = defaultdict(list)
@@ -128,28 +133,75 @@ def holders(needs: Needs, network: Network, seconds: float) -> Iterator[Finding]
         if place.device in network.links and network.links[place.device].running:
             by_link[place.device].append(place.address)
     twice = False
+    held: dict[Address, frozenset[str]] = {}
     direct = _direct_servers(needs)
     if by_link:
         yield from sampled("VIPs", MAX_SERVERS, len(direct), "real servers with DR for ARP replies")
     del direct[MAX_SERVERS:]
     for device, addresses in by_link.items():
         try:
-            found = find_holders(device, [*addresses, *direct], min(seconds, ANSWER_TIMEOUT))
+            gateways = _gateways(device)
+            probed = [*addresses, *direct, *gateways]
+            found = find_holders(device, probed, min(seconds, ANSWER_TIMEOUT))
         except OperatorError as error:
+            twice = True  # so that nothing is called ok
             yield warning("VIPs", error.message, f"({error.hint})" if error.hint else "")
             continue
         servers = {
             (mac, len(address)): address for address in direct for mac in found.pop(address, ())
         }
+        proxies = {
+            mac
+            for gateway in gateways
+            if gateway not in addresses
+            for mac in found.pop(gateway, ())
+        }
         problems = [
             *_answering_servers(found, servers),
             *_several(network, device, found, staying),
             *_taken(device, found, staying),
+            *_without_adverts(network, found, silent, proxies),
         ]
+        held |= {address: macs for address, macs in found.items() if macs}
         twice = twice or bool(problems)
         yield from problems
-    if by_link and not twice:
-        yield ok("VIPs", f"no other machine on {', '.join(by_link)} has one of them")
+    if held and not twice:
+        names = in_words([f"{format_address(at)} at {min(macs)}" for at, macs in held.items()])
+        yield ok("VIPs", f"only one machine answers for each: {names}")
+    elif by_link and not twice:
+        yield ok("VIPs", f"no other machine on {', '.join(by_link)} answers for one of them")
+
+
+def _gateways(device: str) -> list[Address]:
+    with RouteClient() as routes:
+        hops = [routes.next_hop(far) for far in FAR_AWAY]
+    return [hop for hop, index in hops if index == index_of(device) and hop not in FAR_AWAY]
+
+
+def _without_adverts(
+    network: Network,
+    found: Mapping[Address, frozenset[str]],
+    silent: Collection[Router],
+    proxies: Collection[str],
+) -> Iterator[Finding]:
+    """Yield the routers whose addresses another machine has; *proxies* answer for everything."""
+    for router in sorted(silent, key=lambda router: router.name):
+        others = {
+            address: macs
+            for address in sorted(router.addresses)
+            if not network.device_of(address)
+            and (macs := found.get(address, frozenset()) - {*proxies})
+        }
+        if others:
+            address, macs = next(iter(others.items()))
+            # A cloud answers for an address that it has assigned to the peer, and has no multicast.
+            yield (warning if router.peers else problem)(
+                "VIPs",
+                f"{min(macs)} answers for {format_address(address)}, but no adverts of "
+                f"{router.name} arrive: after a start, both machines would have the address",
+                "(if that is the peer, let its adverts through the firewalls; otherwise choose "
+                "another address, or remove it there)",
+            )
 
 
 def _direct_servers(needs: Needs) -> list[Address]:

@@ -28,11 +28,35 @@ _lvskeeper() {
     [[ $prev == : ]] && prev=${COMP_WORDS[COMP_CWORD - 3]}
     for word in "${COMP_WORDS[@]:1:COMP_CWORD-1}"; do
         case "${path:+$path }$word" in
-            run | check | rehearse | convert | schema | status | events | top | metrics | dump | replay | reload | confirm | restart | drain | undrain | weight | disable | enable | deny | undeny | handover | explain | plan | trace | doctor | cleanup | setup | pair | toa | ipvs | demo) path=${path:+$path }$word ;;
+            check | rehearse | plan | convert | schema | pair | run | reload | confirm | restart | doctor | setup | cleanup | status | explain | events | top | trace | metrics | dump | replay | drain | undrain | weight | disable | enable | deny | undeny | handover | ipvs | toa | demo) path=${path:+$path }$word ;;
         esac
     done
     case "$path:$prev" in
         ':--signum') :; return ;;
+        'check:-i' | 'check:--config-id') :; return ;;
+        'check:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
+        'check:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
+        'check:-o' | 'check:--output' | 'check:--format') COMPREPLY=($(compgen -W 'text json github' -- "$cur")); return ;;
+        'rehearse:-i' | 'rehearse:--config-id') :; return ;;
+        'rehearse:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
+        'rehearse:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
+        'rehearse:-o' | 'rehearse:--output' | 'rehearse:--format') COMPREPLY=($(compgen -W 'text json github' -- "$cur")); return ;;
+        'plan:--against') :; return ;;
+        'plan:--peer') _lvskeeper_files -f; return ;;
+        'plan:--run-dir') _lvskeeper_files -d; return ;;
+        'plan:--state-dir') _lvskeeper_files -d; return ;;
+        'plan:-i' | 'plan:--config-id') :; return ;;
+        'plan:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
+        'plan:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
+        'plan:-o' | 'plan:--output' | 'plan:--format') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'convert:--to') COMPREPLY=($(compgen -W 'keepalived yaml' -- "$cur")); return ;;
+        'convert:-o' | 'convert:--output') _lvskeeper_files -f; return ;;
+        'convert:-i' | 'convert:--config-id') :; return ;;
+        'convert:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
+        'convert:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
+        'schema:-o' | 'schema:--output') COMPREPLY=($(compgen -W 'json' -- "$cur")); return ;;
+        'pair:--into') _lvskeeper_files -f; return ;;
+        'pair:-o' | 'pair:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'run:-f' | 'run:--file' | 'run:--use-file') _lvskeeper_files -f; return ;;
         'run:--run-dir') _lvskeeper_files -d; return ;;
         'run:--state-dir') _lvskeeper_files -d; return ;;
@@ -55,26 +79,30 @@ _lvskeeper() {
         'run:-b' | 'run:--bfd_pid') _lvskeeper_files -f; return ;;
         'run:--dump-dir') _lvskeeper_files -d; return ;;
         'run:--signum') :; return ;;
-        'check:-i' | 'check:--config-id') :; return ;;
-        'check:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
-        'check:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
-        'check:-o' | 'check:--output' | 'check:--format') COMPREPLY=($(compgen -W 'text json github' -- "$cur")); return ;;
-        'rehearse:-i' | 'rehearse:--config-id') :; return ;;
-        'rehearse:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
-        'rehearse:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
-        'rehearse:-o' | 'rehearse:--output' | 'rehearse:--format') COMPREPLY=($(compgen -W 'text json github' -- "$cur")); return ;;
-        'convert:--to') COMPREPLY=($(compgen -W 'keepalived yaml' -- "$cur")); return ;;
-        'convert:-o' | 'convert:--output') _lvskeeper_files -f; return ;;
-        'convert:-i' | 'convert:--config-id') :; return ;;
-        'convert:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
-        'convert:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
-        'schema:-o' | 'schema:--output') COMPREPLY=($(compgen -W 'json' -- "$cur")); return ;;
+        'reload:--confirm') :; return ;;
+        'reload:-o' | 'reload:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'reload:--run-dir') _lvskeeper_files -d; return ;;
+        'confirm:-o' | 'confirm:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'confirm:--run-dir') _lvskeeper_files -d; return ;;
+        'restart:-o' | 'restart:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'doctor:-f' | 'doctor:--file') _lvskeeper_files -f; return ;;
+        'doctor:--run-dir') _lvskeeper_files -d; return ;;
+        'doctor:--listen') :; return ;;
+        'doctor:-o' | 'doctor:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'doctor:-i' | 'doctor:--config-id') :; return ;;
+        'doctor:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
+        'doctor:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
+        'setup:-o' | 'setup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'cleanup:--run-dir') _lvskeeper_files -d; return ;;
+        'cleanup:-o' | 'cleanup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'status:-o' | 'status:--output') COMPREPLY=($(compgen -W 'table wide json' -- "$cur")); return ;;
         'status:--watch') :; return ;;
         'status:--is-master') _lvskeeper_names instance; return ;;
         'status:--is-serving') _lvskeeper_names vs; return ;;
         'status:--names') COMPREPLY=($(compgen -W 'vs rs instance bfd' -- "$cur")); return ;;
         'status:--run-dir') _lvskeeper_files -d; return ;;
+        'explain:-o' | 'explain:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'explain:--run-dir') _lvskeeper_files -d; return ;;
         'events:-n' | 'events:--last') :; return ;;
         'events:--since') :; return ;;
         'events:--until') :; return ;;
@@ -86,6 +114,11 @@ _lvskeeper() {
         'events:--state-dir') _lvskeeper_files -d; return ;;
         'top:-d' | 'top:--delay') :; return ;;
         'top:--run-dir') _lvskeeper_files -d; return ;;
+        'trace:-n' | 'trace:--connections') :; return ;;
+        'trace:-t' | 'trace:--time') :; return ;;
+        'trace:--interface') :; return ;;
+        'trace:-o' | 'trace:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
+        'trace:--run-dir') _lvskeeper_files -d; return ;;
         'metrics:--textfile') _lvskeeper_files -f; return ;;
         'metrics:--names') :; return ;;
         'metrics:-o' | 'metrics:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
@@ -94,12 +127,6 @@ _lvskeeper() {
         'dump:--run-dir') _lvskeeper_files -d; return ;;
         'dump:--state-dir') _lvskeeper_files -d; return ;;
         'replay:-o' | 'replay:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'reload:--confirm') :; return ;;
-        'reload:-o' | 'reload:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'reload:--run-dir') _lvskeeper_files -d; return ;;
-        'confirm:-o' | 'confirm:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'confirm:--run-dir') _lvskeeper_files -d; return ;;
-        'restart:-o' | 'restart:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'drain:--vs') _lvskeeper_names vs; return ;;
         'drain:--deadline') :; return ;;
         'drain:--for') :; return ;;
@@ -132,37 +159,6 @@ _lvskeeper() {
         'handover:--reason' | 'handover:--why') :; return ;;
         'handover:-o' | 'handover:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'handover:--run-dir') _lvskeeper_files -d; return ;;
-        'explain:-o' | 'explain:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'explain:--run-dir') _lvskeeper_files -d; return ;;
-        'plan:--against') :; return ;;
-        'plan:--peer') _lvskeeper_files -f; return ;;
-        'plan:--run-dir') _lvskeeper_files -d; return ;;
-        'plan:--state-dir') _lvskeeper_files -d; return ;;
-        'plan:-i' | 'plan:--config-id') :; return ;;
-        'plan:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
-        'plan:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
-        'plan:-o' | 'plan:--output' | 'plan:--format') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'trace:-n' | 'trace:--connections') :; return ;;
-        'trace:-t' | 'trace:--time') :; return ;;
-        'trace:--interface') :; return ;;
-        'trace:-o' | 'trace:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'trace:--run-dir') _lvskeeper_files -d; return ;;
-        'doctor:-f' | 'doctor:--file') _lvskeeper_files -f; return ;;
-        'doctor:--run-dir') _lvskeeper_files -d; return ;;
-        'doctor:--listen') :; return ;;
-        'doctor:-o' | 'doctor:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'doctor:-i' | 'doctor:--config-id') :; return ;;
-        'doctor:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
-        'doctor:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
-        'cleanup:--run-dir') _lvskeeper_files -d; return ;;
-        'cleanup:-o' | 'cleanup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'setup:-o' | 'setup:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'pair:--into') _lvskeeper_files -f; return ;;
-        'pair:-o' | 'pair:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
-        'toa:--trust') :; return ;;
-        'toa:--cgroup') _lvskeeper_files -d; return ;;
-        'toa:--pins') _lvskeeper_files -d; return ;;
-        'toa:-o' | 'toa:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'ipvs:-t' | 'ipvs:--tcp-service') :; return ;;
         'ipvs:-u' | 'ipvs:--udp-service') :; return ;;
         'ipvs:--sctp-service') :; return ;;
@@ -189,6 +185,10 @@ _lvskeeper() {
         'ipvs:--mcast-group') :; return ;;
         'ipvs:--mcast-port') :; return ;;
         'ipvs:--mcast-ttl') :; return ;;
+        'toa:--trust') :; return ;;
+        'toa:--cgroup') _lvskeeper_files -d; return ;;
+        'toa:--pins') _lvskeeper_files -d; return ;;
+        'toa:-o' | 'toa:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'demo:--act') COMPREPLY=($(compgen -W 'director pair cluster' -- "$cur")); return ;;
         explain:vs) _lvskeeper_names vs; return ;;
         explain:rs) _lvskeeper_names rs; return ;;
@@ -200,14 +200,7 @@ _lvskeeper() {
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help --signum -V --version' -- "$cur"))
             else
-                COMPREPLY=($(compgen -W 'run check rehearse convert schema status events top metrics dump replay reload confirm restart drain undrain weight disable enable deny undeny handover explain plan trace doctor cleanup setup pair toa ipvs demo' -- "$cur"))
-            fi
-            ;;
-        'run')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -f --file --use-file --run-dir --state-dir --allow-empty --web --dry-run -i --config-id --off --compat --log-format --log-level -g --log-file --log-file-format -S --log-facility --log-compat -t --config-test -l --log-console -D --log-detail -P --vrrp -C --check -B --no_bfd -I --dont-release-ipvs -V --dont-release-vrrp -s --namespace -x --snmp -A --snmp-agent-socket -p --pid -r --vrrp_pid -c --checkers_pid -b --bfd_pid --dump-dir --signum' -- "$cur"))
-            else
-                :
+                COMPREPLY=($(compgen -W 'check rehearse plan convert schema pair run reload confirm restart doctor setup cleanup status explain events top trace metrics dump replay drain undrain weight disable enable deny undeny handover ipvs toa demo' -- "$cur"))
             fi
             ;;
         'check')
@@ -220,6 +213,13 @@ _lvskeeper() {
         'rehearse')
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help --table --strict -i --config-id --off --compat -o --output --format' -- "$cur"))
+            else
+                _lvskeeper_files -f
+            fi
+            ;;
+        'plan')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help --against --peer --run-dir --state-dir --allow-empty -i --config-id --off --compat -o --output --format' -- "$cur"))
             else
                 _lvskeeper_files -f
             fi
@@ -238,46 +238,18 @@ _lvskeeper() {
                 :
             fi
             ;;
-        'status')
+        'pair')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -o --output --watch --cluster --is-master --is-serving --names --run-dir' -- "$cur"))
-            else
-                COMPREPLY=($(compgen -W 'vs rs vrrp bfd checks overrides drains access denials lips sync' -- "$cur"))
-            fi
-            ;;
-        'events')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -f --follow -n --last --since --until --about -l --level -e --event -o --output --run-dir --state-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --into -o --output' -- "$cur"))
             else
                 :
             fi
             ;;
-        'top')
+        'run')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -d --delay --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help -f --file --use-file --run-dir --state-dir --allow-empty --web --dry-run -i --config-id --off --compat --log-format --log-level -g --log-file --log-file-format -S --log-facility --log-compat -t --config-test -l --log-console -D --log-detail -P --vrrp -C --check -B --no_bfd -I --dont-release-ipvs -V --dont-release-vrrp -s --namespace -x --snmp -A --snmp-agent-socket -p --pid -r --vrrp_pid -c --checkers_pid -b --bfd_pid --dump-dir --signum' -- "$cur"))
             else
                 :
-            fi
-            ;;
-        'metrics')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --textfile --names -o --output --run-dir' -- "$cur"))
-            else
-                :
-            fi
-            ;;
-        'dump')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --list -o --output --run-dir --state-dir' -- "$cur"))
-            else
-                :
-            fi
-            ;;
-        'replay')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --inputs --events --probes -o --output' -- "$cur"))
-            else
-                _lvskeeper_files -f
             fi
             ;;
         'reload')
@@ -299,6 +271,83 @@ _lvskeeper() {
                 COMPREPLY=($(compgen -W '-h --help -o --output' -- "$cur"))
             else
                 :
+            fi
+            ;;
+        'doctor')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help -f --file --run-dir --listen -o --output -i --config-id --off --compat' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'setup')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help --remove -o --output' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'cleanup')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help --run-dir -o --output --vips' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'status')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help -o --output --watch --cluster --is-master --is-serving --names --run-dir' -- "$cur"))
+            else
+                COMPREPLY=($(compgen -W 'vs rs vrrp bfd checks overrides drains access denials lips sync' -- "$cur"))
+            fi
+            ;;
+        'explain')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help -o --output --run-dir' -- "$cur"))
+            else
+                COMPREPLY=($(compgen -W "vs rs instance bfd ${cur:+$codes}" -- "$cur"))
+            fi
+            ;;
+        'events')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help -f --follow -n --last --since --until --about -l --level -e --event -o --output --run-dir --state-dir' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'top')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help -d --delay --run-dir' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'trace')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help -n --connections -t --time --demo --interface -o --output --run-dir' -- "$cur"))
+            else
+                _lvskeeper_names vs
+            fi
+            ;;
+        'metrics')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help --textfile --names -o --output --run-dir' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'dump')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help --list -o --output --run-dir --state-dir' -- "$cur"))
+            else
+                :
+            fi
+            ;;
+        'replay')
+            if [[ $cur == -* ]]; then
+                COMPREPLY=($(compgen -W '-h --help --inputs --events --probes -o --output' -- "$cur"))
+            else
+                _lvskeeper_files -f
             fi
             ;;
         'drain')
@@ -357,51 +406,9 @@ _lvskeeper() {
                 _lvskeeper_names instance
             fi
             ;;
-        'explain')
+        'ipvs')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -o --output --run-dir' -- "$cur"))
-            else
-                COMPREPLY=($(compgen -W "vs rs instance bfd ${cur:+$codes}" -- "$cur"))
-            fi
-            ;;
-        'plan')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --against --peer --run-dir --state-dir --allow-empty -i --config-id --off --compat -o --output --format' -- "$cur"))
-            else
-                _lvskeeper_files -f
-            fi
-            ;;
-        'trace')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -n --connections -t --time --demo --interface -o --output --run-dir' -- "$cur"))
-            else
-                _lvskeeper_names vs
-            fi
-            ;;
-        'doctor')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -f --file --run-dir --listen -o --output -i --config-id --off --compat' -- "$cur"))
-            else
-                :
-            fi
-            ;;
-        'cleanup')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --run-dir -o --output --vips' -- "$cur"))
-            else
-                :
-            fi
-            ;;
-        'setup')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --remove -o --output' -- "$cur"))
-            else
-                :
-            fi
-            ;;
-        'pair')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --into -o --output' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help -A --add-service -E --edit-service -D --delete-service -C --clear -a --add-server -e --edit-server -d --delete-server -L -l --list -Z --zero -S --save -R --restore -P --add-laddr -Q --del-laddr -G --get-laddr --set -t --tcp-service -u --udp-service --sctp-service -f --fwmark-service -6 --ipv6 -s --scheduler -p --persistent -M --netmask --pe -o --ops -b --sched-flags -r --real-server -g --gatewaying -i --ipip -m --masquerading --fullnat -z --laddr -j --synproxy -V --vsestablish-timeout -w --weight -x --u-threshold -y --l-threshold --tun-type --tun-port --tun-nocsum --tun-csum --tun-remcsum -n --numeric -c --connection --timeout --daemon --stats --rate -X --exact --thresholds --persistent-conn --tun-info --json --nosort --sort --start-daemon --stop-daemon --syncid --sync-maxlen --mcast-interface --mcast-group --mcast-port --mcast-ttl' -- "$cur"))
             else
                 :
             fi
@@ -411,13 +418,6 @@ _lvskeeper() {
                 COMPREPLY=($(compgen -W '-h --help --trust --cgroup --pins -o --output' -- "$cur"))
             else
                 COMPREPLY=($(compgen -W 'enable status disable' -- "$cur"))
-            fi
-            ;;
-        'ipvs')
-            if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -A --add-service -E --edit-service -D --delete-service -C --clear -a --add-server -e --edit-server -d --delete-server -L -l --list -Z --zero -S --save -R --restore -P --add-laddr -Q --del-laddr -G --get-laddr --set -t --tcp-service -u --udp-service --sctp-service -f --fwmark-service -6 --ipv6 -s --scheduler -p --persistent -M --netmask --pe -o --ops -b --sched-flags -r --real-server -g --gatewaying -i --ipip -m --masquerading --fullnat -z --laddr -j --synproxy -V --vsestablish-timeout -w --weight -x --u-threshold -y --l-threshold --tun-type --tun-port --tun-nocsum --tun-csum --tun-remcsum -n --numeric -c --connection --timeout --daemon --stats --rate -X --exact --thresholds --persistent-conn --tun-info --json --nosort --sort --start-daemon --stop-daemon --syncid --sync-maxlen --mcast-interface --mcast-group --mcast-port --mcast-ttl' -- "$cur"))
-            else
-                :
             fi
             ;;
         'demo')

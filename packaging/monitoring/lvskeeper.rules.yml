@@ -4,11 +4,59 @@
       "name": "lvskeeper",
       "rules": [
         {
+          "alert": "LvskeeperOutage",
+          "expr": "max by (job, cluster, kind, subject) (lvskeeper_problems{cost=\"outage\"}) or (count by (job, cluster, kind, subject) (lvskeeper_problems{kind=\"service_down\"}) == on (job, cluster) group_left count by (job, cluster) (lvskeeper_info))",
+          "for": "30s",
+          "labels": {
+            "severity": "critical"
+          },
+          "annotations": {
+            "summary": "Clients of {{ $labels.subject }} are not served ({{ $labels.kind }}).",
+            "description": "Run `lvskeeper status` on the master: it begins with the cause and the next step."
+          }
+        },
+        {
+          "alert": "LvskeeperAllGone",
+          "expr": "absent(lvskeeper_info) or (max by (job, cluster) (up and on (job, instance) max_over_time(lvskeeper_info[1d])) unless on (job, cluster) lvskeeper_info)",
+          "for": "1m",
+          "labels": {
+            "severity": "critical"
+          },
+          "annotations": {
+            "summary": "No director responds to Prometheus, so no client may be served.",
+            "description": "Check `systemctl status lvskeeper` on each director, and the way from Prometheus."
+          }
+        },
+        {
+          "alert": "LvskeeperProblem",
+          "expr": "lvskeeper_problems{kind=~\"process_dies|address_claimed|tracker_fails|takeover_held|notify_failed|service_in_doubt|syn_flood|checks_late|feature_fails|file_unusable|peer_silent\"}",
+          "for": "2m",
+          "labels": {
+            "severity": "warning"
+          },
+          "annotations": {
+            "summary": "A director has a problem: {{ $labels.kind }}.",
+            "description": "Run `lvskeeper status` there: it begins with the cause and the next step."
+          }
+        },
+        {
+          "alert": "LvskeeperMonitoringFails",
+          "expr": "lvskeeper_problems{kind=~\"web_fails|snmp_fails\"}",
+          "for": "2m",
+          "labels": {
+            "severity": "info"
+          },
+          "annotations": {
+            "summary": "A way to monitor a director does not work: {{ $labels.kind }}.",
+            "description": "Run `lvskeeper status` there to see why."
+          }
+        },
+        {
           "alert": "LvskeeperGone",
           "expr": "absent(lvskeeper_info) or up{job=~\".*lvskeeper.*\"} == 0 or (up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d])) or (up and on (job, instance) max_over_time(lvskeeper_info[1d]) unless on (job, instance) lvskeeper_info)",
           "for": "1m",
           "labels": {
-            "severity": "critical"
+            "severity": "warning"
           },
           "annotations": {
             "summary": "lvskeeper does not respond to Prometheus.",
@@ -20,7 +68,7 @@
           "expr": "lvskeeper_role_answers == 0",
           "for": "30s",
           "labels": {
-            "severity": "critical"
+            "severity": "warning"
           },
           "annotations": {
             "summary": "The {{ $labels.role }} process does not respond, so the state of its services is unknown.",
@@ -41,7 +89,7 @@
         },
         {
           "alert": "LvskeeperNoMaster",
-          "expr": "sum by (job, cluster, vrid, family) (lvskeeper_vrrp_state{state=\"MASTER\"} * on (instance, job, vrrp_instance) group_left (vrid, family) lvskeeper_vrrp_info) < max by (job, cluster, vrid, family) (count by (instance, job, cluster, vrid, family) (lvskeeper_vrrp_info))",
+          "expr": "sum by (job, cluster, vrid, family) (lvskeeper_vrrp_state{state=\"MASTER\"} * on (instance, job, vrrp_instance) group_left (vrid, family) lvskeeper_vrrp_info) < max by (job, cluster, vrid, family) (count by (instance, job, cluster, vrid, family) (lvskeeper_vrrp_info)) unless max by (job, cluster, vrid, family) (count by (instance, job, cluster, vrid, family) (lvskeeper_vrrp_info and on (instance, job, vrrp_instance) (lvskeeper_vrrp_state{state=\"MASTER\"} == 1 or lvskeeper_vrrp_peer_age_seconds < 10))) >= max by (job, cluster, vrid, family) (count by (instance, job, cluster, vrid, family) (lvskeeper_vrrp_info))",
           "for": "15s",
           "labels": {
             "severity": "critical"
@@ -56,7 +104,7 @@
           "expr": "lvskeeper_vrrp_contention_seconds > 5",
           "for": "0s",
           "labels": {
-            "severity": "critical"
+            "severity": "warning"
           },
           "annotations": {
             "summary": "VRRP instance {{ $labels.vrrp_instance }} has two masters: both have its addresses.",
@@ -200,7 +248,7 @@
           "expr": "lvskeeper_virtual_server_state{state=\"down\"} == 1",
           "for": "15s",
           "labels": {
-            "severity": "critical"
+            "severity": "warning"
           },
           "annotations": {
             "summary": "Virtual server {{ $labels.virtual_server }} is down.",
@@ -212,7 +260,7 @@
           "expr": "lvskeeper_virtual_server_silent == 1",
           "for": "1m",
           "labels": {
-            "severity": "critical"
+            "severity": "warning"
           },
           "annotations": {
             "summary": "No client of virtual server {{ $labels.virtual_server }} gets a reply.",
@@ -248,7 +296,7 @@
           "expr": "lvskeeper_virtual_server_quorum == 0",
           "for": "30s",
           "labels": {
-            "severity": "critical"
+            "severity": "warning"
           },
           "annotations": {
             "summary": "Virtual server {{ $labels.virtual_server }} has lost its quorum.",
@@ -308,11 +356,11 @@
           "expr": "lvskeeper_kernel_mismatches > 0",
           "for": "10s",
           "labels": {
-            "severity": "critical"
+            "severity": "warning"
           },
           "annotations": {
-            "summary": "A virtual address is missing in the kernel, or is on a backup.",
-            "description": "Run `lvskeeper status` to see which address."
+            "summary": "A virtual address is missing or on a backup, or a firewall stops clients.",
+            "description": "Run `lvskeeper status` to see which."
           }
         },
         {

@@ -1,6 +1,7 @@
 """The manual's pair on two clean machines, with its own commands. ``make package-test``."""
 
 import contextlib
+import json
 import platform
 import re
 import subprocess
@@ -24,7 +25,13 @@ pytestmark = [
 ]
 
 SECTION = PAGE.partition("\n## Join the directors\n")[2].partition("\n#")[0]
-CONNTRACKD = "apt-get install -y conntrackd && systemctl disable conntrackd"
+PREPARATION = (
+    "apt-get install -y conntrackd firewalld ufw && systemctl disable conntrackd firewalld"
+)
+FIREWALLS = {
+    "firewalld": "systemctl start firewalld; until firewall-cmd --state; do sleep 1; done",
+    "ufw": "ufw --force enable",
+}
 SERVICE = f"tcp {VIP} 80"
 DRAINED, OTHER = SERVERS.values()
 CONNECTIONS = 200
@@ -42,10 +49,14 @@ def commands(text):
     return "\n".join(re.findall(r"^    ((?:lvskeeper|install) .*)", text, re.MULTILINE))
 
 
+@pytest.fixture(scope="module")
+def disk(release_package, release):
+    return disk_with(release_package, release, PREPARATION)
+
+
 @pytest.fixture
-def pair(release_package, release):
+def pair(disk):
     """Yield the network with its client, and both machines, set up and not started."""
-    disk = disk_with(release_package, release, CONNTRACKD)
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
         one = network.vm
         set_up_machine(two, site(2))
@@ -98,7 +109,7 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
         network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
         backup, master = sorted(machines, key=is_master)
         assert "also on lb" in master.run(f"lvskeeper drain {DRAINED}")
-        for status in on_both(machines, lambda machine: machine.run("lvskeeper status")):
+        for status in on_both(machines, lambda machine: machine.run("lvskeeper status -o wide")):
             assert re.findall(r"director (lb\d).*: lvskeeper \d", status) == ["lb1", "lb2"]
             assert not re.search("PROBLEM|differ", status), status
 
@@ -115,6 +126,30 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
     network.is_well()
     max(machines, key=is_master).run("systemctl stop lvskeeper")
     assert serving(network) == {OTHER}
+
+
+@pytest.mark.parametrize("firewall", FIREWALLS)
+def test_behind_a_firewall_the_commands_of_doctor_are_enough(pair, firewall):
+    def follow_doctor(machine):
+        machine.run(FIREWALLS[firewall])
+        findings = json.loads(machine.call("lvskeeper doctor -o json")[1])["findings"]
+        for finding in findings:
+            if finding["verdict"] == "problem":
+                sys.stdout.write(f"{finding['text']}\n{machine.run(finding['command'])}")
+        start(machine)
+
+    network, *machines = pair
+    on_both(machines, follow_doctor)
+    network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
+    assert serving(network) == {DRAINED, OTHER}
+    for status in on_both(machines, lambda machine: machine.run("lvskeeper status")):
+        assert "PROBLEM" not in status, status
+    (master,) = filter(is_master, machines)
+    with network.connect(SERVICE) as connection:
+        server = who(connection)["server"]
+        assert "the machine can be rebooted" in master.run("lvskeeper handover")
+        assert who(connection)["server"] == server
+    assert serving(network) == {DRAINED, OTHER}
 
 
 @contextlib.contextmanager

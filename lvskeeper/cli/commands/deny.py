@@ -6,10 +6,10 @@ import sys
 from lvskeeper.cli import orders
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.output import print_json
-from lvskeeper.core.access.denials import stored
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.text_access import ends_text
 from lvskeeper.observe.views.access import DenyResult
+from lvskeeper.units import stored
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -72,11 +72,7 @@ def send(args: argparse.Namespace, **fields: object) -> int:
                 print(f"{denial.network}: no longer denied {where}")
             else:
                 print(f"{denial.network}: denied {where}, ends {ends_text(denial)}")
-    notes = [
-        f"{name} does not have the order yet, and fetches it when it can: {problem}"
-        for name, problem in result.nodes.items()
-        if problem
-    ]
+    notes = [orders.unreached(name, problem) for name, problem in result.nodes.items() if problem]
     status = ExitStatus.TIMED_OUT if notes else ExitStatus.OK
     if result.not_stored:
         notes.append(f"the order holds, but is not stored: {result.not_stored}")

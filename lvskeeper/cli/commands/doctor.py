@@ -66,7 +66,10 @@ def run(args: argparse.Namespace) -> int:
             found += examine(needs, args.run_dir, listen=args.listen, service=host.service)
     installation = args.installation
     service = installation.service if args.named_run_dir == installation.run_dir else None
-    findings = [*dict.fromkeys(found), *_daemon(args.run_dir, service)]
+    commands = {finding.command for finding in found} - {""}
+    # The daemon examines the firewalls too.
+    reported = (new for new in _daemon(args.run_dir, service) if new.command not in commands)
+    findings = [*dict.fromkeys(found), *reported]
     if installation.speaks_for:
         findings.insert(0, ok("service", f"{args.file}: {installation.speaks_for}"))
     if args.output == "json":
@@ -88,7 +91,6 @@ def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
     """Yield what a running daemon and systemd report."""
     from lvskeeper.cli.client import Client
     from lvskeeper.cli.outdated import outdated
-    from lvskeeper.daemon.compile.service import UNIT
     from lvskeeper.doctor.daemon import restarts, running
     from lvskeeper.doctor.findings import problem, warning
 
@@ -101,7 +103,7 @@ def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
     else:
         age = snapshot.daemon.age
         yield from (warning("daemon", *difference) for difference in outdated(client, snapshot))
-        yield from running(snapshot, service.unit if service else UNIT)
+        yield from running(snapshot)
     if service is not None:
         yield from restarts(service, age)
 
@@ -154,7 +156,11 @@ def _needs(
     empty = not director.virtual_servers and router is None and bfd is None
     here = director if namespaces.ipvs is None else DirectorSpec()
     needs = Needs() if empty and namespaces.ipvs is None else needs_of(here, router, bfd)
-    apart = [] if namespaces.ipvs is None else [(needs_of(director, None), namespaces.ipvs)]
+    own_packets, apart = loaded.own_packets + loaded.sync_packets, []
+    if namespaces.ipvs is not None:
+        own_packets = loaded.own_packets
+        of_ipvs = replace(needs_of(director, None), own_packets=loaded.sync_packets)
+        apart = [(of_ipvs, namespaces.ipvs)]
     # Problems of tracked scripts have their own finding, so omit the warnings that repeat them.
     tracked = (script for part, _ in ((needs, None), *apart) for script in part.scripts)
     service = host.service
@@ -164,6 +170,8 @@ def _needs(
     needs = replace(
         needs,
         cluster=loaded.control.cluster,
+        own_packets=own_packets,
+        web=loaded.control.web,
         snmp_socket=snmp.socket if snmp else "",
         weak_files=_with_code(diagnostics, Code.WEAK_FILE),
         refused=_with_code(diagnostics, Code.KERNEL_REFUSES),

@@ -1,6 +1,7 @@
 """``lvskeeper explain``: what a code of ``check`` means, and why something is in its state."""
 
 import argparse
+import re
 import sys
 import time
 from typing import TYPE_CHECKING, Final
@@ -30,8 +31,9 @@ _ROLES: Final = {"instance": "router", "bfd": "bfd"}
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of the command."""
     parser.add_argument(
-        "codes", nargs="+", metavar="NAME | vs NAME | rs NAME | instance NAME | bfd NAME | CODE",
-        help="a part of the running daemon, with or without its kind, or codes such as LK0207",
+        "codes", nargs="*", metavar="NAME | vs NAME | rs NAME | instance NAME | bfd NAME | CODE",
+        help="a part of the running daemon, with or without its kind, or codes such as LK0207; "
+        "without any, all problems",
     )  # fmt: skip
     add_output(parser)
     add_run_dir(parser)
@@ -44,14 +46,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Print the explanations; return the exit status: 2 if a code does not exist."""
+    if not args.codes:
+        return explain_problems(Client(args.run_dir).snapshot(), args.output)
     if args.codes[0] in KINDS:
         if len(args.codes) < 2:
             raise OperatorError(f"{args.codes[0]}: a name is missing", status=ExitStatus.CONFIG)
         name = " ".join(args.codes[1:])
         return _explain_state(Client(args.run_dir), args.codes[0], name, args.output)
-    from lvskeeper.config.diagnostics.codes import find_code
-
-    if not any(find_code(code) or code.upper().startswith("LK") for code in args.codes):
+    # The user's own names come before the names of codes, such as `web`.
+    if not any(re.fullmatch(r"(?i)LK\d*|\d+", code) for code in args.codes):
         name = " ".join(args.codes)
         try:
             return _explain_state(Client(args.run_dir), "", name, args.output)
@@ -59,6 +62,26 @@ def run(args: argparse.Namespace) -> int:
             if "." in name or ":" in name:  # an address; any other word may be a mistyped code
                 raise
     return _explain_codes(args.codes, args.output)
+
+
+def explain_problems(snapshot: "Snapshot", output: str) -> int:
+    """Print all problems of *snapshot*."""
+    from lvskeeper.observe.status.problem_list import list_problems
+    from lvskeeper.observe.status.problem_text import problem_lines, verdict
+
+    problems = list_problems(snapshot)
+    if output == "json":
+        names = ("subject", "text", "cause", "lasted", "effect", "step")
+        listed = [
+            {"kind": problem.kind.label, "cost": problem.cost.value}
+            | {name: getattr(problem, name) for name in names}
+            for problem in problems
+        ]
+        print_json({"host": snapshot.daemon.host, "problems": listed})
+    else:
+        print(f"{snapshot.daemon.host}: {verdict(snapshot, problems)}")
+        print(*(f"{line}\n" for line in problem_lines(problems, limit=None)), sep="", end="")
+    return ExitStatus.OK
 
 
 def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
@@ -88,6 +111,22 @@ def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
 
 def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Iterable[Explanation]":
     """Yield the explanation of each thing of *kind*, a key of :data:`KINDS`, and *name*."""
+    from msgspec.structs import replace
+
+    from lvskeeper.observe.status.problem_list import list_problems
+    from lvskeeper.observe.status.problem_text import problem_lines
+
+    problems = None
+    for subject, explanation in _explain_things(snapshot, kind, name, now):
+        problems = list_problems(snapshot) if problems is None else problems
+        own = [problem for problem in problems if subject in {problem.subject, *problem.affects}]
+        lines = problem_lines(own, max(0.0, now - snapshot.daemon.taken), is_explained=True)
+        yield replace(explanation, problems=tuple(lines))
+
+
+def _explain_things(
+    snapshot: "Snapshot", kind: str, name: str, now: float
+) -> "Iterable[tuple[str, Explanation]]":
     from lvskeeper.observe.status.explain import explain_server, explain_virtual
     from lvskeeper.observe.status.explain_vrrp import explain_instance
     from lvskeeper.observe.status.virtual_names import names_of
@@ -96,7 +135,7 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
     if kind == "instance" and router is not None:
         for instance in router.instances:
             if name in {instance.name, instance.key}:
-                yield explain_instance(instance, router, now - router.taken)
+                yield instance.name, explain_instance(instance, router, now - router.taken)
     if kind == "bfd":
         yield from _explain_sessions(snapshot, name, now)
     if kind in _ROLES or director is None:
@@ -106,7 +145,7 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
     if kind == "vs":
         for virtual in sorted(director.virtual_servers, key=_wellness):
             if name in names_of(virtual.name, virtual.services, virtual.addresses):
-                yield explain_virtual(virtual, director, router, delay)
+                yield virtual.name, explain_virtual(virtual, director, router, delay)
         return
     found = [
         (server, virtual)
@@ -115,7 +154,7 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
         if name in {server.name, server.name.rpartition(":")[0].strip("[]")}
     ]
     found.sort(key=lambda pair: (pair[0].up and not pair[0].silent, pair[0].serving))
-    yield from (explain_server(server, virtual, delay) for server, virtual in found)
+    yield from ((server.name, explain_server(server, virtual, delay)) for server, virtual in found)
 
 
 def _wellness(virtual: "VirtualView") -> tuple[bool, bool]:
@@ -124,14 +163,16 @@ def _wellness(virtual: "VirtualView") -> tuple[bool, bool]:
     )
 
 
-def _explain_sessions(snapshot: "Snapshot", name: str, now: float) -> "Iterable[Explanation]":
+def _explain_sessions(
+    snapshot: "Snapshot", name: str, now: float
+) -> "Iterable[tuple[str, Explanation]]":
     from lvskeeper.observe.status.text_bfd import explain_session
 
     bfd = snapshot.bfd
     if bfd:
         for session in bfd.sessions:
             if name in {session.name, session.neighbour}:
-                yield explain_session(session, now - bfd.taken)
+                yield session.name, explain_session(session, now - bfd.taken)
 
 
 def _explain_codes(codes: list[str], output: str) -> int:

@@ -17,6 +17,7 @@ from lvskeeper.cli.defaults import add_state_dir, state_dir_of
 from lvskeeper.cli.reading_options import add_reading, load_options
 from lvskeeper.cli.service_view import host_for
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.units import format_count
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -234,9 +235,14 @@ def _print_text(changes: "Sequence[Change]", *, of_kernel: bool) -> None:
         there = "the kernel is as configured" if of_kernel else "a reload would change nothing"
         print(f"nothing to do: {there}")
         return
-    from lvskeeper.daemon.planning.change import EFFECTS
+    from lvskeeper.daemon.planning.change import SUMMARIES
 
     counts = Counter(change.impact for change in done)
-    parts = ", ".join(f"{counts[effect]} {effect}" for effect in EFFECTS if counts[effect])
-    noun = "change" if len(done) == 1 else "changes"
-    print(f"{len(done)} {noun}: {parts}")
+    noticed = [
+        f"{counts[effect]} {words[counts[effect] > 1]}"
+        for effect, words in SUMMARIES.items()
+        if counts[effect]
+    ]
+    print(
+        f"{format_count(len(done), 'change')}; {', '.join(noticed) or 'none affects connections'}"
+    )

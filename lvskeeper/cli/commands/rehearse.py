@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 PROGRESS_INTERVAL: Final = 2.0
 """Seconds between two lines about the progress."""
 UNKNOWN_PEER: Final = (
-    "the file describes one node only. Name the peer's file too; name the same file twice if both "
-    "nodes use it"
+    "the file describes one director only. Name the peer's file too; name the same file twice if "
+    "both directors use it"
 )
 
 
@@ -32,7 +32,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of the command."""
     parser.add_argument(
         "files", metavar="FILE", nargs="*", default=[str(DEFAULT_FILE)],
-        help="the file of each node, or one file with lines such as @lb1 or with a cluster "
+        help="the file of each director, or one file with lines such as @lb1 or with a cluster "
         f"(default: {DEFAULT_FILE})",
     )  # fmt: skip
     parser.add_argument(
@@ -43,8 +43,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "-i", "--config-id", metavar="ID", action="append", default=[],
-        help="the name of a node, once for each (default: the names of the files, or those in the "
-        "one file)",
+        help="the name of a director, once for each (default: the names in the one file, or "
+        "the names of the files)",
     )  # fmt: skip
     add_leniency(parser)
     parser.add_argument(
@@ -54,9 +54,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
     parser.epilog = (
         "It needs only the files, and runs nothing that they name. Each tracked script, process, "
-        "file, BFD session and virtual server, each link, node and daemon fails alone, at the "
-        "worst moment, and comes back. Exit status: 0 played, 1 warnings with --strict, 2 a file "
-        "is refused, or the peer is unknown."
+        "file, BFD session and virtual server, each link, director and daemon fails alone, at the "
+        "worst moment, and comes back. Exit status: 0 simulated, 1 warnings with --strict, 2 a "
+        "file is refused, or the peer is unknown."
     )
 
 
@@ -98,7 +98,7 @@ def read_nodes(
 
 def _rehearse(files: "list[NodeFile]", args: argparse.Namespace) -> int:
     from lvskeeper.config.builder.compat import HINT
-    from lvskeeper.daemon.rehearsal.files import nodes_of
+    from lvskeeper.daemon.rehearsal.files import nodes_of, unused_conditions
     from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
     from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
 
@@ -109,13 +109,15 @@ def _rehearse(files: "list[NodeFile]", args: argparse.Namespace) -> int:
         return _unplayed(args, ExitStatus.CONFIG, end, notes, [*errors.values()])
     nodes = nodes_of(files)
     if not any(node.spec.instances for node in nodes):
-        return _unplayed(args, ExitStatus.OK, "nothing to play: there is no vrrp_instance")
+        return _unplayed(args, ExitStatus.OK, "nothing to simulate: there is no vrrp_instance")
     if len(nodes) == 1:
-        end = f"nothing played: {UNKNOWN_PEER}"
+        end = f"nothing simulated: {UNKNOWN_PEER}"
         return _unplayed(args, ExitStatus.CONFIG, end, peer_notes(nodes[0].config))
     rehearsal = Rehearsal(nodes, args.off, _progress())
+    rehearsal.left_out = unused = unused_conditions(files)
     _print(rehearsal, args)
-    return ExitStatus.ATTENTION if args.strict and rehearsal.findings else ExitStatus.OK
+    is_doubtful = rehearsal.findings or unused
+    return ExitStatus.ATTENTION if args.strict and is_doubtful else ExitStatus.OK
 
 
 def _unplayed(
@@ -166,6 +168,6 @@ def _progress() -> Callable[[], None]:
         count += 1
         if time.monotonic() >= due and sys.stderr.isatty():
             due += PROGRESS_INTERVAL
-            print(f"{count} failures played so far", file=sys.stderr)
+            print(f"{count} failures simulated so far", file=sys.stderr)
 
     return played

@@ -45,8 +45,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "without virtual servers while there are some. The command waits for elections and first "
         "checks. It lists what became of VRRP instances and virtual servers, and new real servers "
         "that fail their first check. "
-        "Status 11: the file is in force, but something in it is no longer served. If the kernel "
-        "refuses a part of the file, the rest is in force, and lvskeeper tries that part again "
+        "Status 11: the file is in force, but something in it is no longer served. If a part of "
+        "the file cannot be applied, the rest is in force, and lvskeeper tries that part again "
         "(status 5). If you reload again before `lvskeeper confirm`, a rollback undoes those "
         "reloads, too. A restart of the daemon cancels the rollback and loads the file."
     )
@@ -68,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
     else:
         _print(view, refused=status != 200, waits=waits)
         if waits and status == 200:
-            _print_blocking(client)
+            _print_outages(client)
     if status != 200:
         return ExitStatus.CONFIG if view.errors else ExitStatus.REFUSED
     if view.result == "lost":
@@ -92,24 +92,28 @@ def _print(view: ReloadView, *, refused: bool, waits: bool) -> None:
         within = format_duration(view.confirm_within)
         print(f"rolled back in {within} unless confirmed: lvskeeper confirm")
     if view.refused:
-        operations = format_count(view.refused, "operation")
-        print(
-            f"lvskeeper reload: the kernel refused {operations}; lvskeeper tries again",
-            file=sys.stderr,
-        )
+        changes = format_count(view.refused, "change")
+        print(f"lvskeeper reload: {changes} failed; lvskeeper tries again", file=sys.stderr)
         for text in view.refusals[:SHOWN]:
             print(f"- {text}", file=sys.stderr)
     if view.result == "lost":
         print(f"lvskeeper reload: {view.message}", file=sys.stderr)
 
 
-def _print_blocking(client: Client) -> None:
-    """Print the firewall rules that block clients, even if the reload did not cause that."""
+def _print_outages(client: Client) -> None:
+    """Print what stops clients besides real servers, even if the reload did not cause that."""
+    from lvskeeper.observe.status.problem_kinds import Cost
+    from lvskeeper.observe.status.problem_list import list_problems
+    from lvskeeper.observe.status.problem_text import problem_lines
+
     with contextlib.suppress(OperatorError):
-        director = client.snapshot().director
-        if director:
-            for rule in director.blocking:
-                print(f"lvskeeper reload: {rule}\n  {rule.advice}", file=sys.stderr)
+        stopping = [
+            problem
+            for problem in list_problems(client.snapshot())
+            if problem.kind.is_defect and problem.kind.cost is Cost.OUTAGE
+        ]
+        for line in problem_lines(stopping):
+            print(line, file=sys.stderr)
 
 
 def summary(view: ReloadView) -> str:

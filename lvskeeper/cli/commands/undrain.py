@@ -9,6 +9,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``undrain``."""
     orders.add_server(parser, several=True)
     orders.add_daemon(parser)
+    parser.epilog = "A server has one order at a time, so this also ends an order of `weight`."
 
 
 def run(args: argparse.Namespace) -> int:

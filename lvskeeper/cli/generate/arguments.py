@@ -7,6 +7,8 @@ from enum import Enum
 from pathlib import Path
 from typing import Final, final
 
+from lvskeeper.cli.main import COMMANDS
+
 
 @final
 class Takes(Enum):
@@ -88,7 +90,7 @@ def command_of(
     for action in parser._actions:  # noqa: SLF001 - argparse has no other way to ask
         if isinstance(action, argparse._SubParsersAction):  # noqa: SLF001 - as above
             named = action._choices_actions  # noqa: SLF001 - as above
-            helps = {action.dest: action.help or "" for action in named}
+            helps = {action.dest: action.help or "" for action in named} or COMMANDS
             commands += [
                 command_of(subparser, (*path, name), helps.get(name, ""))
                 for name, subparser in action.choices.items()

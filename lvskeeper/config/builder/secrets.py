@@ -38,6 +38,8 @@ _KEY: Final = re.compile(r"/\S*\s*$|\d{1,3}\s+(?:file:\S*\s*$)?")
 """The path of a key file, or the number before a key."""
 _PROGRAM: Final = re.compile(r"""[\s\[]*(?P<quote>["']?)[^\w\s/"'-]*[\w./+@~:-]*[^\w\s"'-]*""")
 _PATH: Final = re.compile(r"""(?:^|(?<=[\s"'\[]))(?=/\w+/\w)""")
+_INCLUDE: Final = re.compile(r"""\s*(?:@\S+\s+)?include[a-z]?:?\s+["']?\S+\s*$""")
+"""A line whose path is no command."""
 _USER: Final = re.compile(r"(?:\s+:?[A-Za-z_][\w.-]*){0,2}\s*(?:[#!{].*)?$")
 """Text after a program that is not an argument: its user and group, or a comment."""
 _MADE: Final = r"\$\{\w+\}|\{\{[\w .-]*\}\}"
@@ -210,7 +212,7 @@ def _places(line: str, source: Source) -> Iterator[tuple[int, int, Secret]]:
             extent = _extent(kind, line, start, yaml=source.is_yaml)
             yield *extent, kind
             until = max(until, extent[1])
-    for match in _PATH.finditer(line):
+    for match in () if _INCLUDE.match(line) else _PATH.finditer(line):
         start = match.start()
         if start < until or (until := _open_command(line, start)):
             continue

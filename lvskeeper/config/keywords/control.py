@@ -41,7 +41,12 @@ MAX_ALLOWED: Final = 64
 
 @typed(Kind.WORDS)
 def web_listen(words: Sequence[str]) -> tuple[str, int]:
-    """Read ``web_listen ADDRESS [PORT]``."""
+    """Read ``web_listen ADDRESS [PORT]``, ``IPV4:PORT`` or ``[IPV6]:PORT``."""
+    if len(words) == 2 and (joined := re.fullmatch(r"(?:\[(.+)\]|([^:]+)):(\d+)", words[1])):
+        try:
+            return web_listen([words[0], joined[1] or joined[2], joined[3]])
+        except BadValueError as bad:
+            raise BadValueError(1, bad.message, bad.hint) from None
     address = format_address(readers.address(words))
     port = readers.read_from(words, 1, readers.integer(1024, 65_535)) if words[2:] else WEB_PORT
     assert isinstance(port, int)
@@ -51,11 +56,12 @@ def web_listen(words: Sequence[str]) -> tuple[str, int]:
 @open_ended
 @typed(Kind.WORDS)
 def web_allow(words: Sequence[str]) -> tuple[str, ...]:
-    """Read ``web_allow NETWORK...``."""
+    """Read ``web_allow NETWORK...``, also with commas."""
     return tuple(
         f"{format_address(Address(address))}/{length}"
         for index, word in enumerate(words[1:], 1)
-        for address, length in to_networks(word, index)
+        for part in filter(None, word.split(","))
+        for address, length in to_networks(part, index)
     )
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from ipaddress import ip_address
+from typing import Final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
@@ -9,12 +10,15 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error
 from lvskeeper.config.lint.context import place_of
 from lvskeeper.config.lint.host import Host
 
+_KEYWORDS: Final = ("web_listen", "web_allow", "web_certificate", "web_key")
+
 
 def lint_web(built: Built, host: Host | None) -> Iterator[Diagnostic]:
     """Find a page that is open to all, and missing settings; with *host*, also unusable files."""
     defs, blocks = built.config.global_defs, built.origin.globals
-    if not built.origin.invalid.isdisjoint(blocks):
-        return
+    written = {line.words[0] for block in blocks for line in block.children or ()}
+    if any(name in written and not getattr(defs, name) for name in _KEYWORDS):
+        return  # that line has its own error, from which these would follow
     if defs.web_listen is None:
         for name in ("web_allow", "web_certificate", "web_key"):
             if getattr(defs, name):

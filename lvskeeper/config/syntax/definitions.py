@@ -74,7 +74,7 @@ class Expander:
         self.nodes = nodes
         self.found = found
         self.known: dict[str, Definition] = {}
-        self.ids: dict[str, None] = {}
+        self.ids: dict[str, Span] = {}
         """The names in the conditions so far, in their order."""
         self.made = 0
         self.size = 0
@@ -186,7 +186,12 @@ class Expander:
             span = self.span(at, line, 0, len(line.text))
             self.found.append(warning(Code.LANGUAGE, span, message, hint))
             return None
-        self.ids[condition["name"]] = None
+        if (name := condition["name"]) not in self.ids:
+            self.ids[name] = self.span(at, line, 0, len(name) + 1)
+            if name != own and name.partition(".")[0].lower() == own.lower():
+                message = f"@{name} does not match this director, whose id is '{own}'"
+                hint = f"Write @{own}: the id is the host name up to its first dot, or --config-id."
+                self.found.append(warning(Code.LANGUAGE, self.ids[name], message, hint))
         holds = (condition["name"] == own) is not bool(condition["other"])
         return line.cut(condition.end()) if holds else None
 

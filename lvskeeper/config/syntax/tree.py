@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final, final
 
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.config.diagnostics.diagnostic import LimitError, error
+from lvskeeper.config.diagnostics.diagnostic import LimitError, error, warning
 from lvskeeper.config.diagnostics.source import NOWHERE, Files, Source, Span, Surroundings
 from lvskeeper.config.keywords.table import ROOT
 from lvskeeper.config.syntax.definitions import Expander
@@ -134,6 +134,10 @@ class Parser:
         """Store the nodes in the tree, and report if this machine is none of them."""
         nodes, own = self.nodes(), self.surroundings.config_id
         self.tree.nodes, self.tree.ids = tuple(nodes), tuple(self.expander.ids)
+        for name, span in self.expander.ids.items():
+            if nodes and name not in nodes and name.partition(".")[0].lower() != own.lower():
+                message, hint = f"@{name} matches no node", f"The nodes are {', '.join(nodes)}."
+                self.tree.diagnostics.append(warning(Code.LANGUAGE, span, message, hint))
         if nodes and own and own not in nodes:
             message = f"this machine is '{own}', and no node has this name"
             hint = (

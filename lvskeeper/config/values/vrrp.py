@@ -95,7 +95,10 @@ def weight(high: int) -> readers.Reader:
 
 def _weight(words: Sequence[str], index: int, high: int, tails: Sequence[str]) -> dict[str, object]:
     values: dict[str, object] = {"weight": 0, "impairs": True}
-    if words[index] != IMPAIRED:
+    if words[index].lower() != IMPAIRED:
+        if words[index].isalpha():
+            hint = f"Write a number from {-high} to {high}, or `{IMPAIRED}`."
+            raise BadValueError(index, f"'{words[index]}' is not a whole number", hint)
         values = {"weight": to_signed(words[index], index, -high, high)}
     if len(words) > index + 1:
         word = words[index + 1]

@@ -15,13 +15,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.core.access.spec import Networks
-from lvskeeper.units import escape_controls
+from lvskeeper.units import escape_controls, stored
 
 MAX_ORDERS: Final = 10_000
 """The limit for orders in force, and separately for ended orders."""
 ENDED_ORDER_TIMEOUT: Final = 30 * 86_400.0
 """Seconds for which an ended order is kept."""
-MAX_REASON: Final = 200
 """Characters."""
 
 
@@ -135,8 +134,3 @@ def _is_network(text: str) -> bool:
         return network_name(text) == text
     except ValueError:
         return False
-
-
-def stored(text: str) -> str:
-    """Return *text* as an order stores it: escaped and truncated."""
-    return escape_controls(text)[:MAX_REASON]

@@ -175,14 +175,21 @@ def _describe(obstacle: _Obstacle, path: ServicePath) -> BlockingRule:
         command = _BY_ADDRESS
     else:
         command = command_for(
-            path.traffic(obstacle.direction), program, chain_path, zone=_zone(stop)
+            path.traffic(obstacle.direction), program, chain_path, zone=zone_of(stop)
         )
+    return describe_stop(stop, effect, command)
+
+
+def describe_stop(stop: Stop, effect: str, command: str) -> BlockingRule:
+    """Return the finding about *stop*, without services."""
+    table, rule = stop.table, stop.rule
+    program = owner_of(table.name, stop.chain.name, table.chains)
     text = "policy drop" if rule is None else rule.text or rule_text(rule.statements)
     chain = f"{table.family} {table.name} {stop.chain.name}"
     return BlockingRule(program.value, chain, text, effect, (), command)
 
 
-def _zone(stop: Stop) -> str:
+def zone_of(stop: Stop) -> str:
     """Return the zone of firewalld that decided last, empty for other programs."""
     chains = stop.table.chains
     zones = (name for name in reversed(stop.visited) if f"{name}_allow" in chains)

@@ -18,7 +18,9 @@ Elements: TypeAlias = Mapping[str, Iterable[Any]]
 HEADERS: Final = frozenset({"ip", "ip6", "tcp", "udp", "sctp", "icmp", "icmpv6"})
 _PORTED: Final = frozenset({"tcp", "udp", "sctp"})
 _DEVICES: Final = {"iif": "iifname", "oif": "oifname"}
-_PROTOCOLS: Final = {1: "icmp", 4: "ipip", 6: "tcp", 17: "udp", 58: "ipv6-icmp", 132: "sctp"}
+PROTOCOLS: Final = {
+    1: "icmp", 4: "ipip", 6: "tcp", 17: "udp", 51: "ah", 58: "ipv6-icmp", 112: "vrrp", 132: "sctp",
+}  # fmt: skip
 
 
 def matches(expression: Mapping[str, Any], packet: Packet, elements: Elements) -> bool | None:
@@ -137,7 +139,7 @@ def _equal(right: str | int, value: Any) -> bool:
     if isinstance(right, str) and right.endswith("*"):
         return str(value).startswith(right[:-1])
     if isinstance(right, int) and isinstance(value, str):
-        return _PROTOCOLS.get(right) == value
+        return PROTOCOLS.get(right) == value
     return bool(right == value)
 
 

@@ -455,6 +455,8 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False):
     """Whether the probe could not run because the director ran out of a resource."""
     round_trip: float | None = None
     """Seconds that its last handshake took, if the probe did more than connect."""
+    output: str = ""
+    """The last line of a script's output, with which *detail* ends."""
 
     @property
     def ok(self) -> bool:

@@ -49,10 +49,11 @@ class FaultKind(Enum):
     FILE = "tracked file"
     PROCESS = "too few or too many processes"
     BFD = "BFD session down"
+    REVERSED = "success counts as a failure, by `reverse`"
     SERVICE = "a peer serves more virtual servers"
     GROUP = "member of sync group in fault"
     GROUP_IMPAIRED = "member of sync group impaired"
-    DIRECTOR = "director does not answer"
+    DIRECTOR = "the IPVS process does not answer"
     MAINTENANCE = "maintenance"
     MUTE = "adverts cannot be sent"
     """Set only once another master advertises: it took over because this router's adverts failed.
@@ -114,7 +115,7 @@ class Cause(Enum):
     HEALED = "all faults healed"
     GROUP = "sync group"
     HANDOVER = "handed over"
-    STALLED = "our own process stood still for too long"
+    STALLED = "the router process was stalled for too long"
     RESUMED = "the machine was suspended"
 
 

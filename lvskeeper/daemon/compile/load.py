@@ -21,6 +21,7 @@ from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.errors import ExitStatus
+from lvskeeper.units import parse_address
 
 if TYPE_CHECKING:
     from lvskeeper.config.model.config import Config
@@ -140,10 +141,7 @@ def _with_specs(
     control = AccessRules(*defs.control_socket or ())
     if cluster := compile_cluster(config, node):
         control = replace(control, cluster=cluster)
-    if defs.web_listen is not None:
-        allowed = tuple(network for line in defs.web_allow for network in line)
-        web = WebSpec(*defs.web_listen, allowed, defs.web_certificate, defs.web_key)
-        control = replace(control, web=web)
+    control = replace(control, web=_web(config))
     namespace = options.namespace or config.net_namespace
     config = without_bfd(config) if options.no_bfd else config
     of_ipvs = DirectorMessage() if only is RoleName.ROUTER else compile_message(config, last)
@@ -222,3 +220,14 @@ def loader_main(
         return ExitStatus.OK
 
     return main
+
+
+def _web(config: "Config") -> WebSpec | None:
+    defs = config.global_defs
+    if defs.web_listen is None:
+        return None
+    allowed = tuple(network for line in defs.web_allow for network in line)
+    instances = config.vrrp.instances if config.vrrp else ()
+    virtual = {held.address for instance in instances for held in instance.held}
+    is_virtual = parse_address(defs.web_listen[0]) in virtual
+    return WebSpec(*defs.web_listen, allowed, defs.web_certificate, defs.web_key, is_virtual)

@@ -23,35 +23,49 @@ def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
 
     for config in router.instances:
         group = config.group or (GROUP6 if config.spec.key.family == 6 else GROUP4)
+        device = config.spec.key.interface
         for address in [peer.address for peer in config.rules.peers] or [group]:
-            yield OwnPackets(VRRP, address=address)
+            yield OwnPackets(VRRP, address=address, device=device, purpose="adverts")
             if config.rules.auth.kind is AuthKind.AH:
-                yield OwnPackets(AH, address=address)
+                yield OwnPackets(AH, address=address, device=device, purpose="adverts")
         if config.spec.fast_failover:
-            yield OwnPackets(Protocol.UDP, SINGLE_HOP_PORT, on_link=True)
+            yield OwnPackets(
+                Protocol.UDP, SINGLE_HOP_PORT, on_link=True, device=device, purpose="BFD"
+            )
     if router.watch is not None:
-        yield from (OwnPackets(Protocol.UDP, router.watch.port, at) for at in router.watch.peers)
+        for peer in router.watch.peers:
+            yield OwnPackets(Protocol.UDP, router.watch.port, peer, purpose="heartbeats")
 
 
 def of_sessions(bfd: BfdSpec) -> Iterator[OwnPackets]:
     """Yield the packets of each ``bfd_instance``."""
     for session in bfd.sessions:
         port = MULTIHOP_PORT if session.multihop else SINGLE_HOP_PORT
-        yield OwnPackets(Protocol.UDP, port, session.neighbour)
+        yield OwnPackets(Protocol.UDP, port, session.neighbour, purpose="BFD")
 
 
 def of_cluster(cluster: ClusterSpec) -> Iterator[OwnPackets]:
     """Yield the connections between the directors."""
     for node in cluster.nodes:
         if node.name != cluster.own:
-            yield OwnPackets(Protocol.TCP, cluster.port, parse_address(node.address))
+            address = parse_address(node.address)
+            yield OwnPackets(Protocol.TCP, cluster.port, address, purpose="status and orders")
 
 
 def of_sync(director: DirectorSpec) -> Iterator[OwnPackets]:
     """Yield the messages of conntrackd and of IPVS's sync daemon."""
     if (state := director.state_sync) is not None:
-        yield OwnPackets(Protocol.UDP, state.port, state.peer or state.group or NO_ADDRESS)
+        address = state.peer or state.group or NO_ADDRESS
+        yield OwnPackets(
+            Protocol.UDP,
+            state.port,
+            address,
+            device=state.interface,
+            purpose="copies of connections",
+        )
     if director.sync is not None:
         daemon = director.sync.daemon
         port, group = daemon.port or sync_messages.PORT, daemon.group or sync_messages.GROUP
-        yield OwnPackets(Protocol.UDP, port, group)
+        yield OwnPackets(
+            Protocol.UDP, port, group, device=daemon.interface, purpose="messages of IPVS"
+        )

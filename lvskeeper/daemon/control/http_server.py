@@ -96,8 +96,9 @@ class _Refused(asyncio.Protocol):
 class BoundedHttpServer:
     """The connections of one listener, with at most *max_connections* at a time."""
 
-    def __init__(self, max_connections: int) -> None:
-        self._max_connections = max_connections
+    def __init__(self, max_connections: int, *, abandons: bool = False) -> None:
+        """With *abandons*, a request ends when its client leaves; so it must change nothing."""
+        self._max_connections, self._abandons = max_connections, abandons
         self._timers: Timers = {}
         """Timers that close the connections without a request so far."""
 
@@ -119,10 +120,14 @@ class BoundedHttpServer:
             _stop_timer(self._timers, request.protocol)
             return await handler(request)
 
+        async def hide_versions(_request: web.Request, response: web.StreamResponse) -> None:
+            response.headers["Server"] = "lvskeeper"
+
         app.middlewares.insert(0, receive)
+        app.on_response_prepare.append(hide_versions)
         runner = web.AppRunner(
             app, access_log=None, logger=_LOGGER, keepalive_timeout=IDLE_TIMEOUT,
-            shutdown_timeout=STOP_TIMEOUT,
+            shutdown_timeout=STOP_TIMEOUT, handler_cancellation=self._abandons,
         )  # fmt: skip
         await runner.setup()
         server = runner.server
@@ -130,7 +135,7 @@ class BoundedHttpServer:
         loop = asyncio.get_running_loop()
 
         def connection() -> asyncio.Protocol:
-            # A client that left still counts until its request is done, because the work goes on.
+            # A client that left still counts for as long as its request goes on.
             if len(server.connections) >= self._max_connections:
                 return _Refused()
             if tls is None:

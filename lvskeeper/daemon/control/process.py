@@ -12,7 +12,9 @@ import grp
 import os
 import resource
 import socket
+import time
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
@@ -29,9 +31,11 @@ from lvskeeper.daemon.ipc.requests import (
     GetSnapshot,
     Override,
     Question,
+    Reload,
     RequestError,
     Response,
     ToControl,
+    WebRefusals,
 )
 from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY, start_lookup
@@ -39,7 +43,7 @@ from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.kernel.system.safe_paths import held, located
 from lvskeeper.observe.views.access import DenyResult
-from lvskeeper.observe.views.snapshot import SOCKET_NAME, Snapshot
+from lvskeeper.observe.views.snapshot import SOCKET_NAME, ReloadView, Snapshot
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.control.cluster import Cluster
@@ -57,6 +61,8 @@ BEAT_INTERVAL: Final = 5.0
 """Seconds between two heartbeats to the supervisor."""
 PAGE_TIMEOUT: Final = 8.0
 """Seconds. Time limit for the snapshot of a page."""
+REFUSAL_INTERVAL: Final = 60.0
+"""Seconds between two events about refused clients, because scanners come all the time."""
 NICE: Final = 5
 """Nice value: importing aiohttp takes up to a second of a core, and the roles come first."""
 
@@ -91,6 +97,9 @@ class ControlServer:
         self._web_spec: WebSpec | None = None
         self._remote_web: asyncio.Task[None] | None = None
         self._web_problem = ""
+        self._has_tried_web: asyncio.Event | None = None
+        self._web_refused, self._refusal_due = 0, -inf
+        self._reporting: asyncio.Task[None] | None = None
         self._access: tuple[int, str] | None = None
         """Mode and group of the users who have access."""
 
@@ -170,16 +179,38 @@ class ControlServer:
             self._remote_web.cancel()
             await asyncio.wait({self._remote_web})
         self._web_spec, self._remote_web, self._web_problem = spec, None, ""
+        self._has_tried_web = None
         if spec is not None:
             from lvskeeper.daemon.control.remote_web import RemoteWeb
 
-            pages = RemoteWeb(spec, self.get_snapshot, self._samples(), self._on_web_problem)
+            pages = RemoteWeb(
+                spec, self.get_snapshot, self._samples(), self._on_web_problem, self._on_web_refusal
+            )
+            self._has_tried_web = pages.has_tried
             self._remote_web = asyncio.create_task(pages.run())
 
     async def _on_web_problem(self, problem: str, hint: str) -> None:
         self._web_problem = problem
         if problem:
             await self._send_problem(f"web_listen: {problem}", hint)
+
+    def _on_web_refusal(self, client: str, reason: str) -> None:
+        self._web_refused += 1
+        if (now := time.monotonic()) >= self._refusal_due:
+            self._refusal_due = now + REFUSAL_INTERVAL
+            message = WebRefusals(client, reason, self._web_refused)
+            self._reporting = asyncio.create_task(self._send(message))
+
+    async def _with_listener(self, reply: Response) -> Response:
+        """Return the result of a reload, which is partial if ``web_listen`` does not work."""
+        if self._has_tried_web is not None:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._has_tried_web.wait(), PAGE_TIMEOUT)
+        view = msgspec.json.decode(reply.body, type=ReloadView)
+        if not (view.applied and self._web_problem):
+            return reply
+        view = view.with_refusals([f"web_listen: {self._web_problem}"])
+        return msgspec.structs.replace(reply, body=msgspec.Raw(msgspec.json.encode(view)))
 
     def _samples(self) -> "History":
         """Return the samples for the graphs, which are taken from the first call on."""
@@ -218,6 +249,8 @@ class ControlServer:
         if question == GetSnapshot() and reply.body != NOTHING:
             body = await asyncio.to_thread(msgspec.json.encode, await self._with_kernel(reply))
             return msgspec.structs.replace(reply, body=msgspec.Raw(body))
+        if isinstance(question, Reload) and reply.problem is None:
+            return await self._with_listener(reply)
         if isinstance(question, Deny) and reply.problem is None and self._cluster is not None:
             here = msgspec.json.decode(reply.body, type=DenyResult)
             result = msgspec.structs.replace(here, nodes=await self._cluster.spread())
@@ -256,7 +289,9 @@ class ControlServer:
         cluster = self._cluster.summary() if self._cluster is not None else None
         with GC.paused():  # garbage collection would double the time for a big table
             snapshot = await self._kernel.complete(reply.body, cluster)
-        return msgspec.structs.replace(snapshot, web_problem=self._web_problem)
+        return msgspec.structs.replace(
+            snapshot, web_problem=self._web_problem, web_refused=self._web_refused
+        )
 
     async def _serve(self, listener: socket.socket) -> None:
         await _first_connection(listener)

@@ -21,6 +21,7 @@ from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.kernel.ipvs.proc import read_traffic
 from lvskeeper.observe.metrics.metric import Facts, Suite
 from lvskeeper.observe.views.director import STALE_TIMEOUT
+from lvskeeper.observe.views.public import public
 from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import Snapshot
 
@@ -91,7 +92,7 @@ class Pages:
 
     async def _status(self, _request: web.Request) -> web.Response:
         try:
-            return _answer(200, without_commands(await self._snapshot()), "application/json")
+            return _answer(200, msgspec.json.encode(await self._snapshot()), "application/json")
         except RequestError as error:
             body = msgspec.json.encode({"error": error.problem})
             return _answer(503, body, "application/json")
@@ -99,7 +100,7 @@ class Pages:
     async def _metrics(self, request: web.Request) -> web.Response:
         from lvskeeper.observe.metrics.exposition import CONTENT_TYPE, expose
 
-        names = [name for text in request.query.getall("names", []) for name in text.split(",")]
+        names = names_in(request)
         if unknown := [name for name in names if name not in SUITES]:
             return _answer(400, f"unknown names '{unknown[0]}'; use keepalived or node\n".encode())
         suites = (Suite.OWN, *(SUITES[name] for name in names))
@@ -140,26 +141,29 @@ class Pages:
         return _answer(503 if why else 200, "".join(why or ["ok\n"]).encode())
 
 
+def names_in(request: web.Request) -> list[str]:
+    """Return the other programs whose names of metrics *request* asks for."""
+    return [name for text in request.query.getall("names", []) for name in text.split(",")]
+
+
+def for_everyone(get_snapshot: SnapshotSource) -> SnapshotSource:
+    """Return a source of snapshots for a listener, which has no login."""
+
+    async def get_public(question: GetSnapshot) -> Snapshot:
+        snapshot = await get_snapshot(question)
+        with GC.paused():
+            return await asyncio.to_thread(public, snapshot)
+
+    return get_public
+
+
 async def serve_web(
     listener: socket.socket, get_snapshot: SnapshotSource, history: "History"
 ) -> None:
     """Serve the pages on *listener* forever."""
     app = web.Application(client_max_size=0, middlewares=[_guard])
-    Pages(get_snapshot).add_to(app, history)
+    Pages(for_everyone(get_snapshot)).add_to(app, history)
     await BoundedHttpServer(MAX_CONNECTIONS).serve(listener, app)
-
-
-def without_commands(whole: Snapshot) -> bytes:
-    """Return a snapshot as JSON without commands and their output: any local user can read it."""
-    snapshot = msgspec.to_builtins(whole)
-    for virtual in (snapshot["director"] or {}).get("virtual_servers", ()):
-        for server in virtual["servers"]:
-            for check in server["checks"]:
-                del check["command"]
-    for instance in (snapshot["router"] or {}).get("instances", ()):
-        for track in instance["tracks"]:
-            del track["output"]
-    return msgspec.json.encode(snapshot)
 
 
 @web.middleware

@@ -378,4 +378,5 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         said={word.word: max(0.0, time.time() - word.since) for word in words} if words else {},
         phase=phase,
         reason=reason,
+        output=last.output if last else "",
     )

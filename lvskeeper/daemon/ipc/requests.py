@@ -229,6 +229,15 @@ class ControlProblem(msgspec.Struct, frozen=True, tag=True):
 
 
 @final
+class WebRefusals(msgspec.Struct, frozen=True, tag=True):
+    """Control process to supervisor: ``web_listen`` has refused a client, *total* so far."""
+
+    client: str
+    reason: str
+    total: int
+
+
+@final
 class NodesChanged(msgspec.Struct, frozen=True, tag=True):
     """Control process to supervisor: nodes of the cluster differ, or do so no longer."""
 
@@ -253,7 +262,9 @@ class OrdersCompared(msgspec.Struct, frozen=True, tag=True):
 
 
 ToControl: TypeAlias = AccessRules | Response
-FromControl: TypeAlias = Request | ControlProblem | NodesChanged | MastersChanged | OrdersCompared
+FromControl: TypeAlias = (
+    Request | ControlProblem | WebRefusals | NodesChanged | MastersChanged | OrdersCompared
+)
 
 
 class RequestError(Exception):

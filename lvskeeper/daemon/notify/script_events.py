@@ -19,7 +19,9 @@ def script_events(outcome: ScriptOutcome) -> Iterator[Event]:
         yield events.ScriptDone(outcome.subject, command, took, arguments)
     else:
         output = outcome.output.strip()
-        yield events.ScriptFailed(outcome.subject, command, _how(outcome), output, arguments)
+        yield events.ScriptFailed(
+            outcome.subject, command, how_it_failed(outcome), output, arguments
+        )
 
 
 def waiting_event(subject: str, script: Script, running: Script) -> Event:
@@ -27,7 +29,8 @@ def waiting_event(subject: str, script: Script, running: Script) -> Event:
     return events.ScriptWaiting(subject, script.argv[0], running.argv[0])
 
 
-def _how(outcome: ScriptOutcome) -> str:
+def how_it_failed(outcome: ScriptOutcome) -> str:
+    """Return that in a few words, without its output."""
     if outcome.error:
         return outcome.error
     if outcome.timed_out:

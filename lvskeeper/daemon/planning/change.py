@@ -25,7 +25,12 @@ class Effect(StrEnum):
     """It is only read when the daemon starts."""
 
 
-EFFECTS: Final = tuple(Effect)
+SUMMARIES: Final = {
+    Effect.CONNECTIONS: ("affects connections", "affect connections"),
+    Effect.INTERRUPTS: ("interrupts a service", "interrupt services"),
+    Effect.RESTART: ("needs a restart", "need a restart"),
+}
+"""The effects that a summary counts, in the singular and the plural."""
 
 
 @final

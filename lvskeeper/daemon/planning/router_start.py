@@ -143,7 +143,9 @@ def _instance(
 ) -> Iterator[Change]:
     places = [_place(held) for held in config.addresses]
     known = {_place(held) for held in noted.addresses} if noted else set()
-    if not running or not known.intersection(places):
+    if not running:  # another program, such as keepalived, may run the instance now
+        yield _joins(config, "starts in lvskeeper")
+    elif not known.intersection(places):
         yield _joins(config)
     elif present.intersection(places):
         yield from _missing(config, present)
@@ -169,8 +171,8 @@ def _running_instance(
         yield from _missing(config, present)
 
 
-def _joins(config: InstanceConfig) -> Change:
-    text = f"vrrp_instance {config.spec.name} is added: {held_text(config)}"
+def _joins(config: InstanceConfig, how: str = "is added") -> Change:
+    text = f"vrrp_instance {config.spec.name} {how}: {held_text(config)}"
     return Change(text, Effect.IN_PLACE, "vrrp", waiting=True)
 
 

@@ -117,7 +117,7 @@ def weight(track: Track, value: int, *, impairs: bool = False) -> Edit:
     words = f"weight {IMPAIRED if impairs else value}"
     if track.reverse:
         words += " reverse"
-    return Edit(f"Write `{words}` for all nodes", change)
+    return Edit(f"Write `{words}` for all directors", change)
 
 
 def grouped(members: Collection[Member]) -> Edit:
@@ -132,4 +132,4 @@ def grouped(members: Collection[Member]) -> Edit:
         return replace(vrrp, groups=(*others, first.model_copy(update={"group": tuple(names)})))
 
     listed = " and ".join(dict.fromkeys(member.name for member in members))
-    return Edit(f"Put {listed} into one vrrp_sync_group on all nodes", change)
+    return Edit(f"Put {listed} into one vrrp_sync_group on all directors", change)

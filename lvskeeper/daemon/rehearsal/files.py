@@ -29,8 +29,13 @@ def load_nodes(
 
     With several *paths*, each describes one node. A single path describes the nodes of its cluster,
     or the nodes that its conditions name, or else only one node. *ids* replace these names, and
-    *first* replaces the name of the first file's node.
+    *first* replaces the name of the first file's node. Equal files that name their nodes count as
+    a single path.
     """
+    if len(paths) > 1 and not ids:
+        same = [read(path, first or "") for path in paths]
+        if len({loaded.fingerprint for loaded in same}) == 1 and len(_named_in(same[0])) > 1:
+            paths = paths[:1]
     if len(paths) > 1:
         names = [*(ids or _names(paths))]
         if first and first not in names:
@@ -53,6 +58,17 @@ def _named_in(loaded: Loaded) -> tuple[str, ...]:
     if len(loaded.ids) == 1 and loaded.ids != (OTHER,):
         return (*loaded.ids, OTHER)
     return loaded.ids
+
+
+def unused_conditions(files: Sequence[NodeFile]) -> list[str]:
+    """Return a note for each name in a condition that none of the simulated directors has."""
+    names = [file.name for file in files]
+    unused = dict.fromkeys(name for file in files for name in file.loaded.ids if name not in names)
+    return [
+        f"the lines with @{name} were left out, because the directors are called "
+        f"{', '.join(names)} here; name each with --config-id"
+        for name in unused
+    ]
 
 
 def nodes_of(files: Sequence[NodeFile]) -> list[Node]:

@@ -74,7 +74,7 @@ def mistakes_of(played: SimulationResult) -> Iterator[Mistake]:
 
 def names(members: tuple[Member, ...]) -> str:
     """Return the nodes of *members* as text."""
-    return " and ".join(member.node.name for member in members) or "no node"
+    return " and ".join(member.node.name for member in members) or "no director"
 
 
 def _without_failure(played: SimulationResult, addresses: AddressSet) -> Iterator[Mistake]:
@@ -82,9 +82,9 @@ def _without_failure(played: SimulationResult, addresses: AddressSet) -> Iterato
     if len(addresses.members) == 1:
         lips = {local.address for pool in first.node.director.pools for local in pool.addresses}
         if not addresses.addresses or not lips.issuperset(addresses.addresses):
-            message = f"only {first.node} has {addresses}, so no other node can take over"
+            message = f"only {first.node} has {addresses}, so no other director can take over"
             place = Place(first, address=next(iter(addresses.addresses), None))
-            advice = "Give all nodes the same virtual addresses."
+            advice = "Give all directors the same virtual addresses."
             yield Mistake(Code.NO_SERVICE, addresses, place, message, advice)
         return
     for pair in combinations(addresses.members, 2):
@@ -100,20 +100,20 @@ def _without_failure(played: SimulationResult, addresses: AddressSet) -> Iterato
         if receiver not in played.network.receivers[sender] and sender.node is not receiver.node:
             cause = _no_adverts(played, sender, receiver)
             both = f"{names(largest)} both have {addresses} all the time"
-            effect = both if len(largest) > 1 else f"two nodes will have {addresses}"
+            effect = both if len(largest) > 1 else f"two directors will have {addresses}"
             yield Mistake(
                 Code.NO_AGREEMENT, addresses, Place(cause.member, (cause.keyword,)),
                 f"{effect}: {cause.text}", f"Compare {cause.keyword} in the files.", cause.edits,
             )  # fmt: skip
             return
     if not played.stable:
-        message = f"{addresses} moves between the nodes all the time"
+        message = f"{addresses} moves between the directors all the time"
     elif len(largest) > 1 or not all(holders):
-        who = f"{names(largest)} both have" if len(largest) > 1 else "no node has"
+        who = f"{names(largest)} both have" if len(largest) > 1 else "no director has"
         message = f"{who} {addresses}, although nothing fails"
     else:
         return
-    advice = "Give all nodes the same sync groups, and one node the higher priority in all members."
+    advice = "Give all directors the same sync groups, and one the higher priority in all members."
     yield Mistake(Code.NO_AGREEMENT, addresses, Place(first, ("priority",)), message, advice)
 
 
@@ -128,7 +128,7 @@ def _same_source(addresses: AddressSet, first: Member, second: Member) -> Mistak
         member for member in (first, second) if member.node.spec.instances[0].spec.source == source
     ]
     wrong = first if owners == [second] else second
-    advice = "Write the address of each node into its own file."
+    advice = "Write the address of each director into its own file."
     return Mistake(
         Code.NO_AGREEMENT, addresses, Place(wrong, _SOURCE), message, advice,
         tuple(edits.swapped_source(wrong)),
@@ -220,7 +220,7 @@ def _two_holders(outcome: Outcome, failed_member: Member) -> Mistake:
         Code.NO_FAILOVER,
         Place(failed_member, ("dont_track_primary",)),
         text=f"{names(outcome.holders)} both have {outcome.addresses}",
-        advice="Let a node without adverts give up.",
+        advice="Let a director without adverts give up.",
         edit=edits.setting(failed_member, remove, dont_track_primary=False),
     )
 
@@ -231,7 +231,7 @@ def _missing_services(outcome: Outcome) -> Mistake:
     text = f"{first}{more} gets no answer: {names(outcome.holders)} has no such virtual server"
     place, advice = (
         Place(outcome.before[0], service=first),
-        "Give all nodes the same virtual servers.",
+        "Give all directors the same virtual servers.",
     )
     return _shown_by(outcome, Code.NO_SERVICE, place, text=text, advice=advice)
 
@@ -244,15 +244,15 @@ def _stranded_gateway(outcome: Outcome, gateway: AddressSet) -> Mistake:
         Place(members[0]),
         text=f"{outcome.addresses} is on {names(outcome.holders)}, but the real servers send their "
         f"replies to {gateway}, which is not",
-        advice="Let the same node have both.",
+        advice="Let the same director have both.",
         edit=edits.grouped((*members, *gateway.members)),
     )
 
 
 def _no_healthy_holder(outcome: Outcome, failed_member: Member) -> Mistake:
     lasting = "" if outcome.after else ", even after the repair"
-    text = f"no healthy node gets {outcome.addresses}{lasting}"
-    advice = "Give all nodes the same sync groups and tracking."
+    text = f"no healthy director gets {outcome.addresses}{lasting}"
+    advice = "Give all directors the same sync groups and tracking."
     return _shown_by(outcome, Code.NO_FAILOVER, Place(failed_member), text=text, advice=advice)
 
 
@@ -268,12 +268,12 @@ def _stays(played: SimulationResult, outcome: Outcome, track: Track, able: list[
     possible = [without]
     if gap > 0:
         possible.insert(0, edits.weight(track, gap if track.reverse else -gap))
-    advice = "Let the same failure lower the priority below that of the other node."
+    advice = "Let the same failure lower the priority below that of the other director."
     if outcome.failure.kind is Kind.SERVICE and not has_reporting_peer(
         outcome.failure, played.part
     ):
         cause, possible = f"{other.node} does not report whether it can", []
-        advice = "Write the same track_virtual_server for all nodes."
+        advice = "Write the same track_virtual_server for all directors."
     elif holder.node.notice_time(track.id) == inf:
         cause, possible = "not all of them have a check", []
         advice = "Give each real server a check."

@@ -45,6 +45,7 @@ class Rehearsal:
         wanted = [same for same in causes if not _is_off(same[0][1], off)]
         self.findings: Final = [_finding(same) for same in wanted]
         self.switched_off: Final = len(causes) - len(wanted)
+        self.left_out: list[str] = []
 
     @property
     def failures(self) -> set[Failure]:
@@ -67,15 +68,15 @@ class Rehearsal:
             elif outcome.failure.kind is Kind.SERVERS and len(outcome.addresses.members) > 1:
                 unreached[outcome.addresses] = None
         notes = [
-            f"if {failure}, no node has {listed(sets)}; `weight impaired` keeps one node serving"
+            f"if {failure}, no director has {listed(sets)}; `weight impaired` keeps one serving"
             for failure, sets in lost.items()
         ]
         if unreached:
             notes.append(
                 f"if only the master cannot reach the real servers, it keeps {listed(unreached)}; "
-                "track_virtual_server lets another node take over"
+                "track_virtual_server lets another director take over"
             )
-        return [*notes, *self._silent_links()]
+        return [*self.left_out, *notes, *self._silent_links()]
 
     def _silent_links(self) -> Iterator[str]:
         """Yield a note if a silent link causes an outage although another node could serve."""
@@ -163,7 +164,7 @@ def _concerns(other: Mistake, mistake: Mistake) -> bool:
 
 def _success(edit: Edit, again: list[SimulationResult], mistake: Mistake) -> str:
     if mistake.outcome is None:
-        return f"{edit.text}: then the nodes agree on one master."
+        return f"{edit.text}: then the directors agree on one master."
     seconds = _longest(_same_failure(again, mistake.outcome))
     return f"{edit.text}: then service is back within {seconds:.1f} s. {edit.drawback}".rstrip()
 

@@ -48,7 +48,7 @@ def summary(rehearsal: Rehearsal) -> str:
     if rehearsal.findings or off:
         return f"{format_count(len(rehearsal.findings), 'warning')}{off} in {played}"
     if any(outcome.outage == inf and outcome.failure.single for outcome in rehearsal.outcomes):
-        return f"ok: {played} played; except as noted, {back}"
+        return f"ok: {played} simulated; except as noted, {back}"
     return f"ok: after each of {played}, {back}"
 
 

@@ -35,8 +35,8 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
         span = f"{fitting[0]} to {fitting[-1]}" if len(fitting) > 1 else str(spec.priority)
         demand = f"only if the peer has the same weights, priority {span} and no nopreempt"
         if not spec.preempts:
-            demand += "; with nopreempt here, it never moves anything to this node, but "
-            demand += "`weight impaired` does"
+            demand += ". With nopreempt, its failure on the peer cannot move them here. Use "
+            demand += "`weight impaired`"
         yield str(track.id), demand
 
 

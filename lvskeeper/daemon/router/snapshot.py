@@ -6,7 +6,7 @@ from typing import Final, final
 
 from lvskeeper.core.vrrp.explain import explain, order_notes
 from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.states import State, fault_names
+from lvskeeper.core.vrrp.states import HANDOVER, State, fault_names
 from lvskeeper.core.vrrp.tracking.priority import Status, Track
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import Counters
@@ -164,6 +164,9 @@ class RouterSnapshots:
             restrained=self._election.wait_of(key, now),
             up_seconds=_age(self._election.up_since(key), now),
             lowered_by=tuple(str(term.id) for term in machine.tracking.losses),
+            fault_kinds={
+                str(fault): fault.kind.name for fault in machine.faults if fault != HANDOVER
+            },
             order_notes=tuple(order_notes(machine)),
         )
 

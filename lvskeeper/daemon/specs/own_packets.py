@@ -1,4 +1,4 @@
-"""The packets that the daemon exchanges with its peers, to protect when a kernel table is full."""
+"""The packets that the daemon exchanges with its peers, which nothing may stop."""
 
 from typing import NamedTuple
 
@@ -14,3 +14,6 @@ class OwnPackets(NamedTuple):
     """Their source or destination; empty for any."""
     on_link: bool = False
     """Whether their TTL is 255."""
+    device: str = ""
+    """Their interface; empty if the route to the address decides."""
+    purpose: str = ""

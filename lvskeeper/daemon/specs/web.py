@@ -15,3 +15,5 @@ class WebSpec(msgspec.Struct, frozen=True):
     """Networks of clients, besides this machine's loopback addresses."""
     certificate: str = ""
     key: str = ""
+    is_virtual: bool = False
+    """Whether VRRP moves the address, so that only the master has it."""

@@ -28,6 +28,7 @@ from lvskeeper.daemon.ipc.requests import (
     OrdersCompared,
     Request,
     Response,
+    WebRefusals,
 )
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.fork import (
@@ -170,6 +171,8 @@ class ControlProcess:
                             tasks.create_task(self._reply(channel, message))
                         case ControlProblem(message=reason, hint=hint):
                             self._emit(events.UpkeepFailed(reason, hint))
+                        case WebRefusals(client, reason, total):
+                            self._emit(events.WebClientRefused(client, reason, total))
                         case OrdersCompared(at=at):
                             self.orders_at = at
                         case NodesChanged() | MastersChanged():

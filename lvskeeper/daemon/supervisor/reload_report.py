@@ -11,7 +11,6 @@ import msgspec
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.ipc.requests import GetServed, GetSnapshot, RequestError
 from lvskeeper.daemon.specs.role_name import RoleName
-from lvskeeper.daemon.supervisor.reloads import APPLIED, APPLIED_IN_PART
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
 from lvskeeper.observe.status.served import (
@@ -90,18 +89,12 @@ class ReloadReporter:
             for problem in state.refusals
             if not (problem.of_file or problem.keyword)
         ]
-        if refusals and message == APPLIED:
-            message = APPLIED_IN_PART
         return msgspec.structs.replace(
             view,
             message=message,
-            refused=view.refused + len(refusals),
-            refusals=(
-                *(refusal for state in after.values() for refusal in state.refused),
-                *refusals,
-            )[:MAX_LINES],
+            refusals=tuple(refusal for state in after.values() for refusal in state.refused),
             served=tuple(changes[:MAX_LINES]),
-        )
+        ).with_refusals(refusals)
 
     async def _served(self, slot: RoleSlot) -> ServedView | None:
         try:

@@ -18,14 +18,12 @@ from lvskeeper.daemon.ipc.requests import RequestError
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import operator as order_events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView
+from lvskeeper.observe.views.snapshot import APPLIED, APPLIED_IN_PART, MAX_LINES, ReloadView
 from lvskeeper.units import format_count, format_duration
 
 MAX_WAITING: Final = 16
 """Reloads that may wait in the queue."""
 
-APPLIED: Final = "applied and verified"
-APPLIED_IN_PART: Final = "applied in part"
 """The result if the kernel refused a part of the configuration."""
 STOPPING: Final = "the daemon is about to stop"
 

@@ -10,7 +10,7 @@ import contextlib
 import signal
 import socket
 import time
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TextIO, TypeVar, assert_never, final
 
@@ -183,7 +183,8 @@ class Supervisor:
                 self._catch_dump_signals()
                 status = await self._unless_stopped(self._start(started))
                 if status is None or status is ExitStatus.OK:
-                    await self._serve()
+                    with self._showing_problems(tasks):
+                        await self._serve()
                     await self._request_handler.copy_young_connections()
                     keeps_services = self._keeps_services()
                     if not keeps_services:
@@ -205,6 +206,17 @@ class Supervisor:
                 self._claim.close()
             lock.close()
             remove_pid_file(self._settings.pid_file)  # last, as callers then start the next daemon
+
+    @contextlib.contextmanager
+    def _showing_problems(self, tasks: asyncio.TaskGroup) -> Iterator[None]:
+        with contextlib.ExitStack() as stack:
+            if self._systemd_status.is_wanted:
+                from lvskeeper.daemon.supervisor.problem_watch import ProblemWatch
+
+                answer = self._request_handler.answer
+                watch = ProblemWatch(answer, self._event_history, self._systemd_status)
+                stack.callback(tasks.create_task(watch.run()).cancel)
+            yield
 
     def _catch_signals(self) -> None:
         loop = asyncio.get_running_loop()

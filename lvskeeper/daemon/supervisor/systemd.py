@@ -48,6 +48,11 @@ class SystemdNotifier:
         self._waiting: Final[asyncio.Queue[bytes]] = asyncio.Queue()
         self._sender: asyncio.Task[None] | None = None
 
+    @property
+    def is_connected(self) -> bool:
+        """Whether systemd has given a socket."""
+        return self._address.startswith(("/", "@"))
+
     def ready(self, status: str) -> None:
         """Report that the daemon is ready, with *status* as text."""
         self._status = status
@@ -79,7 +84,7 @@ class SystemdNotifier:
             self._sender.cancel()
 
     def _send(self, *lines: str) -> None:
-        if self._address.startswith(("/", "@")):
+        if self.is_connected:
             text = "\n".join(line.replace("\n", " ") for line in lines)
             self._waiting.put_nowait(text.encode(errors="backslashreplace"))
             self._sender = self._sender or asyncio.create_task(self._deliver())
@@ -142,6 +147,18 @@ class SystemdStatus:
         self._pinged = clock()
         self._counts: dict[RoleName, tuple[int, int]] = {}
         self._serves = False
+        self.problem = ""
+        """The worst problem, for the status line."""
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether systemd has started the daemon, and reads the status line."""
+        return self._systemd.is_connected
+
+    @property
+    def real_servers(self) -> int:
+        """The number of real servers."""
+        return self._counts.get(RoleName.DIRECTOR, (0, 0))[1]
 
     def on_ready(self, applied: Applied | None = None) -> None:
         """Report that *applied* is served, or that the old configuration still is."""
@@ -188,4 +205,6 @@ class SystemdStatus:
     def _summary(self) -> str:
         masters, instances = self._counts.get(RoleName.ROUTER, (0, 0))
         up, servers = self._counts.get(RoleName.DIRECTOR, (0, 0))
-        return format_summary(masters, instances, up, servers)
+        return "; ".join(
+            filter(None, (format_summary(masters, instances, up, servers), self.problem))
+        )

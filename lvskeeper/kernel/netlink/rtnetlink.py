@@ -71,8 +71,10 @@ from lvskeeper.kernel.netlink.rtnetlink_encode import (
     encode,
 )
 from lvskeeper.netlink import HEADER, NLM_F_DUMP, NLM_F_REQUEST, attribute, message, messages
-from lvskeeper.units import Address
+from lvskeeper.units import Address, parse_address
 
+FAR_AWAY: Final = tuple(map(parse_address, ("198.18.0.0", "2001:2::")))
+"""Addresses that no machine has (RFC 6890). Their next hops are the default gateways."""
 DUMPS: Final = 4
 """Attempts to read a dump that concurrent changes keep interrupting."""
 CONDEMNED: Final = 0x6C76736B

@@ -73,7 +73,7 @@ def find_holders(
 
 @final
 class AddressProbe:
-    """One ARP or ND request for an address that this machine lacks. Raises ``OSError``."""
+    """One ARP or ND request for an address. Raises ``OSError``."""
 
     def __init__(self, device: str, address: Address) -> None:
         self._address = address
@@ -91,12 +91,15 @@ class AddressProbe:
 
     def is_answered(self) -> bool:
         """Return whether a machine has answered by now, without blocking."""
+        return next(self.holders(), None) is not None
+
+    def holders(self) -> Iterator[bytes]:
+        """Yield the MAC addresses that have answered by now, without blocking."""
         read = read_arp if len(self._address) == 4 else _read_advertisement
         with contextlib.suppress(OSError):
             for _ in range(MAX_MESSAGES):
-                if self._address in dict(read(self._socket.recv(2048, socket.MSG_DONTWAIT))):
-                    return True
-        return False
+                answers = read(self._socket.recv(2048, socket.MSG_DONTWAIT))
+                yield from (mac for address, mac in answers if address == self._address)
 
     def close(self) -> None:
         """Close the socket."""

@@ -259,6 +259,18 @@ class StopIncomplete(Event, frozen=True):
 
 
 @final
+class WebClientRefused(Event, frozen=True):
+    """`web_listen` has refused a connection. This is logged at most once a minute."""
+
+    NAME: ClassVar = "web_client_refused"
+    LEVEL: ClassVar = Level.NOTICE
+    CURE: ClassVar = "If the client is yours, such as Prometheus, add its address to `web_allow`."
+    client: Annotated[str, "its address"]
+    reason: Annotated[str, "why it was refused"]
+    total: Annotated[int, "connections refused since the control process started"]
+
+
+@final
 class RoleStuck(Event, frozen=True):
     """A role process sent no heartbeat for too long, so the supervisor kills and restarts it."""
 

@@ -7,7 +7,8 @@ from lvskeeper.observe.metrics.access import ACCESS_METRICS
 from lvskeeper.observe.metrics.bfd import BFD_METRICS
 from lvskeeper.observe.metrics.cluster import CLUSTER_METRICS
 from lvskeeper.observe.metrics.compat import COMPAT_METRICS
-from lvskeeper.observe.metrics.metric import Facts, Metric, Sample, single
+from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, single
+from lvskeeper.observe.metrics.problems import PROBLEM_METRICS
 from lvskeeper.observe.metrics.services import SERVICE_METRICS
 from lvskeeper.observe.metrics.vrrp import VRRP_METRICS
 from lvskeeper.observe.views.snapshot import RoleView
@@ -77,7 +78,17 @@ DAEMON_METRICS: Final = (
         "Addresses, rules, sysctls and other settings that the kernel refuses, besides changes of "
         "the IPVS table. `lvskeeper status` lists them.",
         (),
-        lambda facts: single(len(facts.snapshot.refusals)),
+        lambda facts: single(
+            sum(not (refusal.keyword or refusal.of_file) for refusal in facts.snapshot.refusals)
+        ),
+    ),
+    Metric(
+        "lvskeeper_web_refused_total",
+        "Connections that `web_listen` has refused: from outside `web_allow`, or above the limit "
+        "of a client.",
+        (),
+        lambda facts: single(facts.snapshot.web_refused),
+        Kind.COUNTER,
     ),
     Metric(
         "lvskeeper_uptime_seconds",
@@ -138,6 +149,7 @@ DAEMON_METRICS: Final = (
 
 METRICS: Final = (
     *DAEMON_METRICS,
+    *PROBLEM_METRICS,
     *VRRP_METRICS,
     *ACCESS_METRICS,
     *BFD_METRICS,

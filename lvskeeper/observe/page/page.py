@@ -7,9 +7,11 @@ from xml.etree.ElementTree import Element
 
 from lvskeeper.observe.page.history import History
 from lvskeeper.observe.page.markup import document, table, tag
-from lvskeeper.observe.page.overview import directors, problems, verdict
+from lvskeeper.observe.page.overview import directors, problem_section
 from lvskeeper.observe.page.services import MAX_SHOWN, Choice, services
 from lvskeeper.observe.status import text
+from lvskeeper.observe.status.problem_list import list_problems
+from lvskeeper.observe.status.problem_text import is_bad, verdict
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_table import Rows, Section, format_age
 from lvskeeper.observe.views.snapshot import Snapshot
@@ -22,7 +24,7 @@ BAD_COUNTERS: Final = frozenset({"MISSING", "NO CONNTRACK"})
 
 def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:
     """Return the page of *snapshot*."""
-    daemon = snapshot.daemon
+    daemon, problems = snapshot.daemon, list_problems(snapshot)
     virtuals = snapshot.director.virtual_servers if snapshot.director else ()
     facts = f"lvskeeper {daemon.version}, up {format_age(daemon.age)}, {daemon.file}"
     if daemon.dry_run:
@@ -32,10 +34,11 @@ def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:
     taken = time.strftime("%Y-%m-%d %H:%M:%S %Z", time.localtime(daemon.time))
     return _page(
         daemon.host,
-        *verdict(snapshot),
+        verdict(snapshot, problems),
+        "bad" if is_bad(snapshot, problems) else "warn" if problems else "good",
         tag("p", f"As of {taken}. {facts}", kind="note"),
         directors(snapshot),
-        problems(snapshot),
+        problem_section(problems, daemon.host),
         services(virtuals, daemon, history, choice) if virtuals else None,
         *(_section(section) for section in _tables(snapshot) if section.rows),
         *(_counters(section) for section in text.program_sections(snapshot, daemon.taken)),

@@ -8,8 +8,8 @@ from xml.etree.ElementTree import Element
 from lvskeeper.observe.page.graphs import graph, last_drop, number
 from lvskeeper.observe.page.history import DAY, HOUR, History, Span
 from lvskeeper.observe.page.markup import state, table, tag
-from lvskeeper.observe.page.overview import is_served
 from lvskeeper.observe.status.override_text import in_words
+from lvskeeper.observe.status.problem_text import is_served
 from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text import server_notes, server_state, virtual_state_text
 from lvskeeper.observe.status.text_table import count, format_age
@@ -21,7 +21,18 @@ MAX_SHOWN: Final = 50
 FEW: Final = 12
 """Number of real servers up to which they are shown without a click."""
 
-_HEAD: Final = ("real server", "state", "for", "weight", "by", "open", "new", "in", "out", "why")
+_HEAD: Final = (
+    "real server",
+    "state",
+    "for",
+    "weight",
+    "method",
+    "open",
+    "new",
+    "in",
+    "out",
+    "why",
+)
 
 
 @final
@@ -132,7 +143,7 @@ def _drop(values: list[float], daemon: DaemonView, span: Span) -> Element | None
     # A slot holds the traffic of the interval that ends at its sample.
     ago = (len(values) - drop.slot) * span.step
     text = (
-        f"traffic dropped at {_clock(daemon.time - ago)} from {number(drop.before, 'B/s')} to "
+        f"traffic fell at {_clock(daemon.time - ago)} from {number(drop.before, 'B/s')} to "
         f"{number(drop.after, 'B/s')}{'' if drop.lasts else ', and came back'}"
     )
     return tag("span", text, kind="drop" if drop.lasts else "note")

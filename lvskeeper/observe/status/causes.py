@@ -3,16 +3,13 @@
 from collections.abc import Iterator
 
 from lvskeeper.core.health.spec import Phase
-from lvskeeper.observe.events.health import ChecksLate
-from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.views.director import IpvsProcessView, ServerView, VirtualView
+from lvskeeper.observe.status.text_table import count, in_words
+from lvskeeper.observe.views.director import ServerView, VirtualView
 
 
 def causes(virtual: VirtualView) -> Iterator[str]:
     """Yield a sentence for each cause."""
     yield from (f"the kernel refuses: {text}" for text in virtual.refused)
-    if virtual.blocked:
-        yield virtual.blocked
     silent = [server for server in virtual.servers if server.silent]
     for reason in dict.fromkeys(server.silent for server in silent):
         names = in_words([server.name for server in silent if server.silent == reason])
@@ -35,13 +32,6 @@ def causes(virtual: VirtualView) -> Iterator[str]:
             f"UDP clients of {in_words(down)} stay on a server that is down until they pause; "
             "to move them at once, add `on_server_down reset`"
         )
-
-
-def late_checks(director: IpvsProcessView | None) -> Iterator[str]:
-    """Yield a sentence if the director cannot make all checks in time."""
-    if director is not None and director.checks_late:
-        late = format_age(director.checks_late)
-        yield f"start {late} late, because there are too many. {ChecksLate.CURE}"
 
 
 def _unchecked(virtual: VirtualView) -> Iterator[str]:

@@ -9,7 +9,6 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.health.spec import CheckKind, Phase
-from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.status.text_access import explain_access
@@ -18,7 +17,6 @@ from lvskeeper.observe.status.text_table import in_words as in_names
 from lvskeeper.observe.views.director import (
     CheckView,
     IpvsProcessView,
-    ProblemView,
     RedispatchView,
     ServerView,
     TrafficView,
@@ -51,9 +49,13 @@ class Explanation(Struct, frozen=True):
     how: Reason
     changes: tuple[str, ...]
     """Events that would change the state."""
+    problems: tuple[str, ...] = ()
+    """The lines of the problems that concern it."""
 
     def __str__(self) -> str:
         text = "\n".join(self.how.lines())
+        if self.problems:
+            text += "\n\n" + "\n".join(self.problems)
         if self.changes:
             text += "\n\nWhat would change this:" + "".join(f"\n- {item}" for item in self.changes)
         return text + "\n"
@@ -74,14 +76,10 @@ def explain_virtual(
     if virtual.blocked:
         how = "is down: this director keeps clients from its real servers"
     because = [_quorum(virtual, delay), *_servers(virtual, delay)]
-    because += _firewalls(virtual, director)
-    because += [Reason(f"{problem.heading} {problem}") for problem in _lacking(virtual, director)]
     because += _addresses(virtual, director)
     because += _holders(virtual, router)
-    because += _pool(virtual, director)
     because += _cookies(virtual, delay)
     because += map(Reason, explain_access(director.access, virtual.name, delay))
-    because += map(Reason, causes(virtual))
     changes = _what_gains(virtual, delay) if virtual.state != "up" else _what_loses(virtual)
     return Explanation(Reason(f"{virtual.name} {how}.", tuple(because)), tuple(changes))
 
@@ -98,30 +96,13 @@ def _cookies(virtual: VirtualView, delay: float) -> Iterable[Reason]:
     yield Reason(f"{state}{how}; {count(cookies.answered, 'SYN')} got one so far")
 
 
-def _firewalls(virtual: VirtualView, director: IpvsProcessView) -> list[Reason]:
-    return [
-        Reason(f"its clients get no answer: {rule}", (Reason(rule.advice),))
-        for rule in director.blocking
-        if not set(virtual.services).isdisjoint(rule.services)
-    ]
-
-
-def _lacking(virtual: VirtualView, director: IpvsProcessView) -> Iterable[ProblemView]:
-    parts = {"", virtual.pool, *virtual.addresses}
-    return (problem for problem in director.refusals if problem.part in parts)
-
-
 def _quorum(virtual: VirtualView, delay: float) -> Reason:
     since = format_age(virtual.for_seconds + delay)
     if virtual.quorum:
-        return Reason(
-            f"it has had its quorum for {since}: real servers with a total weight of "
-            f"{virtual.live} are up; below {virtual.lose_below} the quorum is lost"
-        )
-    return Reason(
-        f"it has been without its quorum for {since}: real servers with a total weight of "
-        f"{virtual.live} are up; the quorum needs {virtual.gain_at}"
-    )
+        weights = f"serving weight {virtual.live}, quorum {virtual.lose_below}"
+        return Reason(f"it has had its quorum for {since}: {weights}")
+    weights = f"serving weight {virtual.live}, quorum {virtual.gain_at}"
+    return Reason(f"it has been without its quorum for {since}: {weights}")
 
 
 def _servers(virtual: VirtualView, delay: float) -> list[Reason]:
@@ -220,24 +201,17 @@ def _holders(virtual: VirtualView, router: RouterView | None) -> Iterable[Reason
             )
 
 
-def _pool(virtual: VirtualView, director: IpvsProcessView) -> Iterable[Reason]:
-    for pool in director.pools:
-        if pool.name == virtual.pool and pool.state != "roomy":
-            yield Reason(
-                f"its local-address group {pool.name} is {pool.state}: {pool.used} of "
-                f"{pool.capacity} ports to {pool.place} are in use; new connections fail when none "
-                "is left"
-            )
-
-
 def _what_gains(virtual: VirtualView, delay: float) -> Iterable[str]:
     if not virtual.quorum:
         missing = virtual.gain_at - virtual.live
         if missing > 0:
-            yield f"real servers with a total weight of {missing} come up: the quorum is reached"
+            yield f"if the serving weight rises by {missing}, the quorum is reached"
     down = [server for server in virtual.servers if not server.up]
     for server in down[:MAX_SERVERS]:
-        yield f"{server.name} comes up (weight {server.effective}): {_probe_times(server, delay)}"
+        yield (
+            f"if {server.name} comes up, it adds weight {server.effective} "
+            f"({_probe_times(server, delay)})"
+        )
     if virtual.blocked:
         yield "its connections get their header again"
     elif not down and virtual.state == "down":
@@ -247,7 +221,7 @@ def _what_gains(virtual: VirtualView, delay: float) -> Iterable[str]:
 def _what_loses(virtual: VirtualView) -> Iterable[str]:
     if virtual.servers:
         spare = virtual.live - virtual.lose_below
-        yield f"real servers with a total weight of {spare + 1} go down: the quorum is lost"
+        yield f"if the serving weight falls by {spare + 1}, the quorum is lost"
 
 
 def _probe_times(server: ServerView, delay: float) -> str:
@@ -335,16 +309,13 @@ def _traffic(traffic: TrafficView) -> str:
 
 def _server_changes(server: ServerView, virtual: VirtualView, delay: float) -> Iterable[str]:
     if not server.up:
-        yield f"it comes up: {_probe_times(server, delay)}"
+        yield f"if its checks succeed, it comes up ({_probe_times(server, delay)})"
     elif server.suspect:
-        yield "it answers a probe or a check: it gets its weight again"
+        yield "if it answers a probe or a check, it gets its weight again"
         if server.checks:
-            yield "its checks fail: it goes down"
+            yield "if its checks fail, it goes down"
     elif virtual.sorry_serves:
-        yield (
-            f"the quorum is reached: the total weight of the real servers that are up must rise "
-            f"from {virtual.live} to {virtual.gain_at}"
-        )
+        yield f"if the serving weight rises from {virtual.live} to {virtual.gain_at}, it serves"
     elif server.backup is not virtual.backups_serve:
         yield (
             "`failover_threshold` of the real servers go down, or the quorum is lost"
@@ -362,4 +333,4 @@ def _server_changes(server: ServerView, virtual: VirtualView, delay: float) -> I
         for check in server.checks:
             left = max(1, check.attempts - check.failed)
             times = "once" if left == 1 else f"{left} times in a row"
-            yield f"{check.name} fails {times}: it goes down"
+            yield f"if {check.name} fails {times}, it goes down"

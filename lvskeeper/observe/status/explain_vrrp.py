@@ -35,6 +35,7 @@ CURES: Final = {
     FaultKind.FILE: "the number in the tracked file no longer means a fault",
     FaultKind.PROCESS: "as many processes run as the tracker requires",
     FaultKind.BFD: "the BFD session is up; `lvskeeper explain bfd NAME` shows why it is not",
+    FaultKind.REVERSED: "what it tracks fails, or `reverse` is removed",
     FaultKind.SERVICE: "this director has the quorum again, or no peer can serve more",
     FaultKind.GROUP: "the other members of the sync group have no fault",
     FaultKind.GROUP_IMPAIRED: "the other members of the sync group have no impairment",
@@ -67,16 +68,9 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
             because, changes = _fault(instance), _fault_changes(instance)
         case _:
             because, changes = _init(instance), _init_changes(instance)
-    # A virtual device that the kernel refuses belongs to no instance; the fault names it.
-    devices = [f" {fault.partition('(')[2].rstrip(')')} on " for fault in instance.faults]
-    refused = (
-        problem
-        for problem in router.refusals
-        if problem.part == instance.name or any(device in problem.text for device in devices)
-    )
     if instance.handover is not None:
         because = (*because, Reason(f"it was {order_text(instance.handover, delay)}"))
-        changes = (*changes, *_cures([FaultKind.HANDOVER.value]))
+        changes = (*changes, _cure(FaultKind.HANDOVER.value, FaultKind.HANDOVER))
     because = (
         *because,
         *_in_kernel(instance),
@@ -90,7 +84,6 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
             )
             for name in instance.ended_sessions
         ),
-        *(Reason(f"PROBLEM: {problem.heading} {problem}") for problem in refused),
     )
     return Explanation(Reason(f"{how}.", because), tuple(changes))
 
@@ -141,10 +134,7 @@ def _master(instance: InstanceView, delay: float) -> Iterable[Reason]:
     yield from _entered(instance)
     yield from _impaired(instance)
     yield Reason(f"its priority is {priority_text(instance)}")
-    if instance.contention:
-        lasted = format_age((instance.contention_for or 0.0) + delay)
-        yield Reason(f"PROBLEM: there have been two masters for {lasted}: {instance.contention}")
-    else:
+    if not (instance.contention or instance.claims):
         yield Reason("no other master advertises")
     if instance.addresses:
         held = in_words(instance.addresses)
@@ -158,9 +148,9 @@ def _master(instance: InstanceView, delay: float) -> Iterable[Reason]:
 
 
 def _master_changes(instance: InstanceView) -> Iterable[str]:
-    yield from _cures(instance.impairments)
+    yield from _cures(instance)
     if instance.impairments:
-        yield "a healthy director is there: lvskeeper offers it the addresses every 10 s"
+        yield "if a healthy director is there, lvskeeper offers it the addresses every 10 s"
         return
     if instance.priority == OWNER:
         yield f"only a fault or a stop: it owns its addresses (priority {OWNER})"
@@ -179,9 +169,7 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
     if instance.restrained:
         yield Reason(f"it does not take over, because {instance.restrained}")
     if not instance.master:
-        weaker = [
-            peer for peer in instance.peers if peer.priority and peer.age <= instance.master_down
-        ]
+        weaker = instance.advertising
         for peer in weaker:
             yield Reason(f"{peer.address} is master with the lower priority {peer.priority}")
         if not weaker:
@@ -201,8 +189,6 @@ def _backup(instance: InstanceView, router: RouterView, delay: float) -> Iterabl
     for track in instance.tracks:
         if (gain := _gain(track)) > 0:
             yield Reason(f"{_describe_failure(track)}, which lowers the priority by {gain}")
-    if instance.contention:
-        yield Reason(f"PROBLEM: there are two masters: {instance.contention}")
 
 
 def _compare(instance: InstanceView, delay: float) -> str:
@@ -237,13 +223,15 @@ def _briefly(other: InstanceView) -> str:
 
 
 def _backup_changes(instance: InstanceView, delay: float) -> Iterable[str]:
-    yield from _cures(instance.impairments)
-    if instance.due is not None:
+    yield from _cures(instance)
+    if instance.restrained:
+        yield "if that reason ends, or the master fails, it takes over"
+    elif instance.due is not None:
         left = format_age(max(0.0, instance.due - delay))
         if instance.master:
             yield (
-                f"{instance.master} resigns, or sends no advert for "
-                f"{format_age(instance.master_down)} ({left} left)"
+                f"if {instance.master} resigns, or sends no advert for "
+                f"{format_age(instance.master_down)} ({left} left), it takes over"
             )
         else:
             yield f"it takes over in {left} unless a master advertises"
@@ -254,9 +242,9 @@ def _backup_changes(instance: InstanceView, delay: float) -> Iterable[str]:
             yield f"its priority rises above {instance.master_priority}"
         for track in instance.tracks:
             if (gain := _gain(track)) > 0:
-                yield f"{_cured(track)}: its priority rises to {instance.priority + gain}"
+                yield f"if {_cured(track)}, its priority rises to {instance.priority + gain}"
     elif instance.master and not instance.preempt:
-        yield "`nopreempt` is removed from the configuration: it takes over"
+        yield "if `nopreempt` is removed from the configuration, it takes over"
     yield from _what_if_fails(instance)
 
 
@@ -266,15 +254,18 @@ def _fault(instance: InstanceView) -> Iterable[Reason]:
 
 
 def _fault_changes(instance: InstanceView) -> Iterable[str]:
-    yield from _cures(instance.faults)
+    yield from _cures(instance)
     yield "without faults it becomes BACKUP, and takes over if no better master advertises"
 
 
-def _cures(faults: Iterable[str]) -> Iterable[str]:
-    for fault in faults:
-        kind = next((k for k in FaultKind if fault.split(" (")[0] == k.value), None)
-        if kind is not None:
-            yield f"{fault}: this ends when {CURES[kind]}"
+def _cures(instance: InstanceView) -> Iterable[str]:
+    for text, kind in sorted(instance.fault_kinds.items()):
+        if kind in FaultKind.__members__:  # the daemon may be newer than this command
+            yield _cure(text, FaultKind[kind])
+
+
+def _cure(text: str, kind: FaultKind) -> str:
+    return f"{text}: this ends when {CURES[kind]}"
 
 
 def _init(instance: InstanceView) -> Iterable[Reason]:
@@ -288,7 +279,7 @@ def _init(instance: InstanceView) -> Iterable[Reason]:
 
 def _init_changes(instance: InstanceView) -> Iterable[str]:
     if instance.pending:
-        yield "the first results arrive: it becomes BACKUP or FAULT"
+        yield "when the first results arrive, it becomes BACKUP or FAULT"
 
 
 def _waiting(instance: InstanceView) -> Iterable[Reason]:
@@ -322,8 +313,9 @@ def _what_if_fails(instance: InstanceView) -> Iterable[str]:
         if track.decision:
             turns = f"{track.name} has no quorum, and a peer can serve more"
         if track.impairs:
-            yield f"{turns}: it is impaired, and leaves the addresses to a healthy director"
+            yield f"if {turns}, it is impaired, and leaves the addresses to a healthy director"
         elif not track.weight:
-            yield f"{turns}: it goes to FAULT"
+            yield f"if {turns}, it goes to FAULT"
         else:
-            yield f"{turns}: its priority drops to {max(1, instance.priority - abs(track.weight))}"
+            lowered = max(1, instance.priority - abs(track.weight))
+            yield f"if {turns}, its priority drops to {lowered}"

@@ -5,7 +5,7 @@ between both are reported to the operator.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct
 from msgspec.structs import astuple, replace
@@ -88,23 +88,28 @@ def _traffic(server: ServerView, tables: list[Mapping[str, TrafficView]]) -> Tra
     return TrafficView(*map(sum, zip(*map(astuple, found), strict=True)))
 
 
-def misplaced_vips(snapshot: Snapshot) -> Iterator[str]:
-    """Yield a sentence for each VRRP instance that lacks addresses, or has them as a backup."""
-    if snapshot.router:
-        for instance in snapshot.router.instances:
-            if (
-                instance.devices is not None
-                and (instance.for_seconds or 0.0) >= KERNEL_UPDATE_TIMEOUT
-            ):
-                yield from _of_instance(instance, instance.devices)
+class Misplaced(NamedTuple):
+    """Addresses that the kernel lacks, or has on a backup."""
+
+    names: tuple[str, ...]
+    """The VRRP instance, or the virtual servers."""
+    is_missing: bool
+    text: str
 
 
 def _mismatches(snapshot: Snapshot) -> Iterator[str]:
-    yield from misplaced_vips(snapshot)
+    yield from (found.text for found in misplaced_addresses(snapshot))
     if snapshot.director:
-        for rule in snapshot.director.blocking:
-            yield rule.problem
+        yield from (rule.problem for rule in snapshot.director.blocking)
+
+
+def misplaced_addresses(snapshot: Snapshot) -> Iterator[Misplaced]:
+    """Yield where the kernel's addresses contradict the roles."""
     instances = snapshot.router.instances if snapshot.router else ()
+    for instance in instances:
+        if instance.devices is not None and (instance.for_seconds or 0.0) >= KERNEL_UPDATE_TIMEOUT:
+            for text in _of_instance(instance, instance.devices):
+                yield Misplaced((instance.name,), instance.held, text)
     managed = {address for instance in instances for address in instance.addresses}
     away: dict[str, tuple[str, ...]] = {}
     director = snapshot.director
@@ -121,10 +126,11 @@ def _mismatches(snapshot: Snapshot) -> Iterator[str]:
                 away[virtual.name] = others
     if away:
         addresses = dict.fromkeys(address for others in away.values() for address in others)
-        yield (
+        text = (
             f"clients cannot reach {in_words(list(away))}: this machine does not have "
             f"{in_words(list(addresses))}, and no VRRP instance adds it"
         )
+        yield Misplaced(tuple(away), is_missing=True, text=text)
 
 
 def _of_instance(instance: InstanceView, devices: Mapping[str, str]) -> Iterator[str]:

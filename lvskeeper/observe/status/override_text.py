@@ -21,7 +21,7 @@ def in_words(override: OverrideView) -> str:
     """Return the override with its progress, limits, author and reason."""
     text = state_of(override)
     if override.state == "draining" and override.connections is not None:
-        text += f", {override.connections} connections left"
+        text += f", {override.connections} open or closing connections left"
     if override.deadline_in is not None:
         text += f", {format_age(override.deadline_in)} at most"
     if override.expires_in is not None:

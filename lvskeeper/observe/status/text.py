@@ -7,23 +7,17 @@ with the reason, not as they were before.
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
-from lvskeeper.observe.status.causes import causes, late_checks
 from lvskeeper.observe.status.explain_vrrp import priority_text
 from lvskeeper.observe.status.handover_text import handover_lines, order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.override_text import state_of
+from lvskeeper.observe.status.problem_list import list_problems
+from lvskeeper.observe.status.problem_text import problem_lines, verdict
 from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
-from lvskeeper.observe.status.text_nodes import cluster_problems, director_lines
-from lvskeeper.observe.status.text_table import (
-    Rows,
-    Section,
-    count,
-    format_age,
-    format_summary,
-    in_words,
-)
+from lvskeeper.observe.status.text_nodes import difference_lines, director_lines
+from lvskeeper.observe.status.text_table import Rows, Section, count, format_age, in_words
 from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.observe.views.director import (
     CheckView,
@@ -38,15 +32,15 @@ from lvskeeper.observe.views.role_title import role_label
 from lvskeeper.observe.views.router import InstanceView, RouterView
 from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
-MAX_DOWN: Final = 20
-"""Highest number of failed real servers, or of denied clients, that the overview lists."""
+MAX_DENIED: Final = 20
+"""Highest number of denied clients that the overview lists."""
 
 
 def render_status(
     snapshot: Snapshot, now: float, *, wide: bool = False, notes: Iterable[str] = ()
 ) -> str:
     """Return the overview of the daemon, with *notes*, its VRRP instances and virtual servers."""
-    parts = [render_daemon(snapshot, now) + "".join(f"{note}\n" for note in notes)]
+    parts = [render_head(snapshot, now, wide=wide) + "".join(f"{note}\n" for note in notes)]
     router, director = snapshot.router, snapshot.director
     if router is not None or snapshot.problem_of("router") is not None:
         parts.append(str(vrrp_section(snapshot, now, wide=wide)))
@@ -54,15 +48,11 @@ def render_status(
         parts.append(str(bfd_section(snapshot, now, wide=wide)))
     if director is None or director.virtual_servers or router is None:
         parts.append(str(virtual_section(snapshot, now, wide=wide)))
-    if (down := down_section(snapshot, now)).rows:
-        parts.append(str(down))
-    if (problem := problem_section(snapshot, now)).rows:
-        parts.append(str(problem))
     if director is not None and any(map(_has_override, director.virtual_servers)):
         parts.append(str(override_section(snapshot, now, wide=wide)))
     access = (
         access_section(snapshot, now, wide=wide),
-        denial_section(snapshot, now, limit=MAX_DOWN),
+        denial_section(snapshot, now, limit=MAX_DENIED),
     )
     parts += (str(section) for section in access if section.rows)
     if director is not None and director.pools:
@@ -77,55 +67,46 @@ def _has_override(virtual: VirtualView) -> bool:
     return next(_overrides(virtual), None) is not None
 
 
-def render_daemon(snapshot: Snapshot, now: float) -> str:
-    """Return the first lines: the daemon, its configuration, its roles and their problems."""
-    daemon = snapshot.daemon
+def render_head(snapshot: Snapshot, now: float, *, wide: bool = False) -> str:
+    """Return the first lines: the verdict, the problems, and what operators have ordered."""
+    daemon, problems = snapshot.daemon, list_problems(snapshot)
     delay = max(0.0, now - daemon.taken)
-    dry = ", dry run that changes nothing" if daemon.dry_run else ""
-    name = f"lvskeeper {daemon.version}{f' on {daemon.host}' if daemon.host else ''}"
-    lines = [
-        f"{name}, pid {daemon.pid}, up {format_age(daemon.age + delay)}{dry}",
-        f"configuration {daemon.file}{_applied(daemon, delay)}",
-    ]
-    if daemon.reload_age is not None:
-        ago = format_age(daemon.reload_age + delay)
-        lines.append(f"last reload {ago} ago: {daemon.last_reload}")
-    for role in daemon.roles:
-        label = role_label(role.name)
-        if role.pid is None:
-            lines.append(f"{label}: not {'running' if role.needed else 'needed'}")
-        else:
-            beat = format_age(role.beat_age + delay) if role.beat_age is not None else "never"
-            up = format_age((role.age or 0.0) + delay)
-            lines.append(f"{label}: pid {role.pid}, up {up}, last heartbeat {beat} ago")
+    lines = [f"{daemon.host or 'lvskeeper'}: {verdict(snapshot, problems)}"]
+    lines += problem_lines(problems, delay)
+    if daemon.dry_run:
+        lines.append("this is a dry run that changes nothing")
+    if daemon.applied_age is None:
+        lines.append(f"{daemon.file} is not applied yet")
+    if daemon.unconfirmed is not None:
+        left = format_age(max(0.0, daemon.unconfirmed - delay))
+        lines.append(f"the last reload is rolled back in {left} unless confirmed")
     if snapshot.director is not None and (order := snapshot.director.handover) is not None:
         given = order_text(order, max(0.0, now - snapshot.director.taken))
         lines.append(f"{given}: announces no address")
     if (router := snapshot.router) is not None:
         lines += handover_lines(router.instances, max(0.0, now - router.taken))
-    lines += director_lines(snapshot.cluster)
-    lines += [f"PROBLEM: {problem.message}" for problem in snapshot.problems]
-    lines += [f"PROBLEM: {text}" for text in snapshot.mismatches]
-    lines += [f"PROBLEM: {problem.heading} {problem}" for problem in snapshot.refusals]
-    lines += [
-        f"PROBLEM: instance {instance.name} has two masters: {instance.contention}"
-        for instance in (snapshot.router.instances if snapshot.router else ())
-        if instance.contention
-    ]
-    lines += [f"PROBLEM: web_listen: {text}" for text in [snapshot.web_problem] if text]
-    lines += [f"PROBLEM: checks {text}" for text in late_checks(snapshot.director)]
-    lines += [f"PROBLEM: {text}" for text in cluster_problems(snapshot.cluster)]
+    lines += difference_lines(snapshot.cluster) if snapshot.cluster else ()
+    if wide:
+        lines += _daemon_lines(daemon, delay)
+        lines += director_lines(snapshot.cluster) if snapshot.cluster else ()
     return "\n".join(lines) + "\n"
 
 
-def _applied(daemon: DaemonView, delay: float) -> str:
-    if daemon.applied_age is None:
-        return ", not applied yet"
-    text = f", generation {daemon.generation}, applied {format_age(daemon.applied_age + delay)} ago"
-    if daemon.unconfirmed is not None:
-        left = format_age(max(0.0, daemon.unconfirmed - delay))
-        text += f"; rolled back in {left} unless confirmed"
-    return text
+def _daemon_lines(daemon: DaemonView, delay: float) -> Iterator[str]:
+    yield f"lvskeeper {daemon.version}, pid {daemon.pid}, up {format_age(daemon.age + delay)}"
+    if daemon.applied_age is not None:
+        ago = format_age(daemon.applied_age + delay)
+        yield f"configuration {daemon.file}, generation {daemon.generation}, applied {ago} ago"
+    if daemon.reload_age is not None:
+        yield f"last reload {format_age(daemon.reload_age + delay)} ago: {daemon.last_reload}"
+    for role in daemon.roles:
+        label = role_label(role.name)
+        if role.pid is None:
+            yield f"{label}: not {'running' if role.needed else 'needed'}"
+        else:
+            beat = format_age(role.beat_age + delay) if role.beat_age is not None else "never"
+            up = format_age((role.age or 0.0) + delay)
+            yield f"{label}: pid {role.pid}, up {up}, last heartbeat {beat} ago"
 
 
 def _age(view: IpvsProcessView | RouterView | None, now: float) -> float | None:
@@ -157,6 +138,8 @@ def vrrp_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Secti
 
 def _instance_row(instance: InstanceView, delay: float, *, wide: bool) -> list[str]:
     master = instance.master and f"{instance.master} ({instance.master_priority})"
+    if instance.state == "BACKUP" and not master:
+        master = ", ".join(f"{peer.address} ({peer.priority})" for peer in instance.advertising)
     row = [
         instance.name,
         instance.state,
@@ -258,7 +241,7 @@ def virtual_state_text(virtual: VirtualView) -> str:
 
 def server_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:
     """Return the table of real servers."""
-    head: tuple[str, ...] = ("REAL SERVER", "VIRTUAL SERVER", "STATE", "FOR", "WEIGHT", "BY")
+    head: tuple[str, ...] = ("REAL SERVER", "VIRTUAL SERVER", "STATE", "FOR", "WEIGHT", "METHOD")
     if wide:
         head += ("CONFIGURED", "CHECKS")
     head += ("ACTIVE", "INACTIVE", "CONNS/S")
@@ -272,31 +255,6 @@ def server_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sec
         for server in virtual.servers
     ]
     return Section("Real servers", (*head, "WHY"), rows, age)
-
-
-def down_section(snapshot: Snapshot, now: float) -> Section:
-    """Return the table of real servers that are down, with the reasons."""
-    age = _age(snapshot.director, now)
-    rows = [
-        [server.name, virtual.name, format_age(server.for_seconds + (age or 0.0)), why_down(server)]
-        for virtual in _virtuals(snapshot)
-        for server in virtual.servers
-        if not server.up
-    ]
-    title = "Real servers that are down"
-    if len(rows) > MAX_DOWN:
-        title += f", the first {MAX_DOWN} of {len(rows)}"
-    head = ("REAL SERVER", "VIRTUAL SERVER", "FOR", "WHY")
-    return Section(title, head, rows[:MAX_DOWN], age)
-
-
-def problem_section(snapshot: Snapshot, now: float) -> Section:
-    """Return why virtual servers may not respond to clients although real servers are up."""
-    rows = [[virtual.name, cause] for virtual in _virtuals(snapshot) for cause in causes(virtual)]
-    title = "Virtual servers that may not respond to clients"
-    if len(rows) > MAX_DOWN:
-        title += f", the first {MAX_DOWN} of {len(rows)} causes"
-    return Section(title, ("VIRTUAL SERVER", "WHY"), rows[:MAX_DOWN], _age(snapshot.director, now))
 
 
 def override_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:
@@ -445,7 +403,8 @@ def check_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sect
 def _check_row(
     check: CheckView, server: ServerView, virtual: VirtualView, delay: float, *, wide: bool
 ) -> list[str]:
-    state = {"up": "up", "down": "DOWN"}.get(check.state, "up?" if check.up else "DOWN?")
+    unknown = f"unknown (counts as {'up' if check.up else 'down'})"
+    state = {"up": "up", "down": "DOWN"}.get(check.state, unknown)
     probed = f"{format_age(check.age + delay)} ago" if check.age is not None else "not yet"
     row = [
         (wide and check.command) or check.name,
@@ -464,7 +423,14 @@ def _check_row(
 
 def pool_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:
     """Return the table of local-address groups and their used ports."""
-    head: tuple[str, ...] = ("GROUP", "STATE", "CONNECTIONS", "FULLEST TOWARD", "USED", "OF")
+    head: tuple[str, ...] = (
+        "GROUP",
+        "STATE",
+        "CONNECTIONS",
+        "BUSIEST SERVER",
+        "PORTS USED",
+        "PORTS",
+    )
     if wide:
         head += ("SHARE OF FULLEST LIP",)
     director = snapshot.director
@@ -597,11 +563,3 @@ def is_serving(snapshot: Snapshot, name: str) -> bool | None:
         if name in names_of(virtual.name, virtual.services, virtual.addresses)
     ]
     return all(virtual.state != "down" for virtual in found) if found else None
-
-
-def summary(snapshot: Snapshot) -> str:
-    """Return a summary of the daemon in one line."""
-    states = [instance.state for instance in snapshot.router.instances] if snapshot.router else []
-    up = [server.up for virtual in _virtuals(snapshot) for server in virtual.servers]
-    masters = states.count("MASTER")
-    return format_summary(masters, len(states), sum(up), len(up), len(snapshot.problems))

@@ -61,23 +61,11 @@ def render_cluster(cluster: ClusterView, *, wide: bool = False) -> str:
     return "".join(parts)
 
 
-def cluster_problems(cluster: ClusterSummary | None) -> Iterator[str]:
-    """Yield the problems of the cluster for the overview of one node."""
-    if cluster is None:
-        return
-    if silent := [name for name, answers in cluster.answers.items() if not answers]:
-        yield f"no answer from {in_words(silent)}; see `lvskeeper status --cluster`"
-    yield from map(describe, cluster.differences)
-
-
-def director_lines(cluster: ClusterSummary | None) -> Iterator[str]:
-    """Yield a line for each node that has answered, and for what differs between them."""
-    if cluster is None:
-        return
+def director_lines(cluster: ClusterSummary) -> Iterator[str]:
+    """Yield a line for each node that has answered."""
     for node in cluster.nodes:
         own = " (this one)" if node.name == cluster.own else ""
         yield f"director {node.name}{own}: {node_text(node)}"
-    yield from difference_lines(cluster)
 
 
 def node_text(node: NodeSummary) -> str:

@@ -25,12 +25,11 @@ def render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     )
 
 
-def format_summary(masters: int, instances: int, up: int, servers: int, problems: int = 0) -> str:
-    """Return one line about a daemon: ``MASTER 1/2, real servers 3/4, 1 problem``."""
+def format_summary(masters: int, instances: int, up: int, servers: int) -> str:
+    """Return one line about a daemon: ``MASTER 1/2, real servers 3/4``."""
     parts = [
         instances and f"MASTER {masters}/{instances}",
         servers and f"real servers {up}/{servers}",
-        problems and count(problems, "problem"),
     ]
     return ", ".join(part for part in parts if part) or "nothing to serve"
 
@@ -57,7 +56,8 @@ def count(number: int, thing: str) -> str:
 
 
 def in_words(names: Sequence[str], *, shown: int = 3) -> str:
-    """Return the first *names*, and the number of the others."""
+    """Return the first *names*, and the number of the others; a single other one is named."""
+    shown += shown > 1 and len(names) == shown + 1
     more = len(names) - shown
     text = ", ".join(names[:shown])
     return f"{text} and {more} more" if more > 0 else text

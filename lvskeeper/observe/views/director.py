@@ -15,6 +15,8 @@ from lvskeeper.observe.views.access import AccessView
 
 STALE_TIMEOUT: Final = 5.0
 """Seconds after which a view counts as outdated."""
+SILENT_LINK, ADVERTS, NOTIFY = "silent link", "adverts", "notify"
+"""Values of :attr:`ProblemView.keyword` that have their own kind of problem."""
 
 
 @final
@@ -143,6 +145,8 @@ class CheckView(Struct, frozen=True, gc=False):
     """The step at which the last probe failed; a value of :class:`Phase`."""
     reason: str = ""
     """Why the last probe failed."""
+    output: str = ""
+    """The last line of a MISC_CHECK's output, with which :attr:`reason` ends."""
 
 
 @final

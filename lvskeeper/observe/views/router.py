@@ -156,6 +156,15 @@ class InstanceView(Struct, frozen=True):
     """Where the order of the directors comes before their priorities, as sentences."""
     lowered_by: tuple[str, ...] = ()
     """The tracked objects whose failure costs it priority."""
+    fault_kinds: dict[str, str] = {}
+    """The name of the ``FaultKind`` for each text in ``faults`` and ``impairments``."""
+    claims: tuple[str, ...] = ()
+    """The addresses of a master for which another machine answers too, each with its MAC."""
+
+    @property
+    def advertising(self) -> list[PeerView]:
+        """The other routers that are master; a backup does not follow a weaker one."""
+        return [peer for peer in self.peers if peer.priority and peer.age <= self.master_down]
 
 
 @final

@@ -4,6 +4,7 @@ The response is JSON of the types here and in the modules ``*views`` beside it. 
 stable as long as the version in the path is the same.
 """
 
+from collections.abc import Sequence
 from typing import Final, final
 
 import msgspec
@@ -162,6 +163,15 @@ class ReloadView(msgspec.Struct, frozen=True):
     served: tuple[ServedChange, ...] = ()
     """Effects on VRRP instances and virtual servers, losses first; at most :data:`MAX_LINES`."""
 
+    def with_refusals(self, refusals: Sequence[str]) -> "ReloadView":
+        """Return it with more that is not in place."""
+        return replace(
+            self,
+            message=APPLIED_IN_PART if refusals and self.message == APPLIED else self.message,
+            refused=self.refused + len(refusals),
+            refusals=(*self.refusals, *refusals)[:MAX_LINES],
+        )
+
     @property
     def result(self) -> str:
         """One of :data:`RELOAD_RESULTS`."""
@@ -175,6 +185,7 @@ class ReloadView(msgspec.Struct, frozen=True):
 
 
 MAX_LINES: Final = 100
+APPLIED, APPLIED_IN_PART = "applied and verified", "applied in part"
 
 RELOAD_RESULTS: Final = ("applied", "partial", "lost", "refused", "failed")
 """applied: everything is active. partial: the kernel refused a part. lost: something is no longer
@@ -218,6 +229,8 @@ class Snapshot(msgspec.Struct, frozen=True):
     """``None`` if the nodes do not ask one another, or have not done so yet."""
     web_problem: str = ""
     """Why the address of ``web_listen`` is not served as the file says."""
+    web_refused: int = 0
+    """Connections that ``web_listen`` has refused since the control process started."""
 
     @property
     def refusals(self) -> tuple[ProblemView, ...]:

@@ -20,7 +20,7 @@ from lvskeeper.daemon.ipc.requests import GetSnapshot, Request, Response
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.role_manager import STOP_TIMEOUT
 from lvskeeper.errors import ExitStatus
-from lvskeeper.observe.status.text import render_daemon
+from lvskeeper.observe.status.text import render_head
 from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.router import RouterView
 from lvskeeper.observe.views.snapshot import Snapshot
@@ -522,8 +522,8 @@ async def test_a_director_without_work_ends_until_a_reload_brings_some(tmp_path:
             slots[RoleName.DIRECTOR], GetSnapshot()
         )
         assert msgspec.json.decode((await asked).body, type=IpvsProcessView).virtual_servers == ()
-        status = render_daemon(
-            Snapshot(daemon.supervisor._request_handler._daemon(), None, None), 0.0
+        status = render_head(
+            Snapshot(daemon.supervisor._request_handler._daemon(), None, None), 0.0, wide=True
         )
         assert "\nIPVS process: not needed\n" in status
         for number, (text, roles) in enumerate(

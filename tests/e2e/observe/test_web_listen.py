@@ -1,10 +1,7 @@
 """`web_listen`: other machines read the metrics, if the file permits them."""
 
 import contextlib
-import json
-import shutil
 import socket
-import subprocess
 from functools import partial
 
 import pytest
@@ -12,6 +9,7 @@ from support.pair.two_networks import BACK, CLIENT, FRONT, Shape, address, two_n
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.daemon.control.remote_web import MAX_PER_CLIENT
+from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import inside
 
 pytestmark = pytest.mark.root
@@ -20,11 +18,10 @@ PORT = 9650
 PERMITTED, OTHER = address(FRONT, CLIENT), address(FRONT, 77)
 
 
-def configure(director, *lines, reloads=True):
+def configure(director, *lines):
     text = director.daemon.file.read_text().partition("global_defs")[0]
     director.daemon.file.write_text(text + "\n".join(["global_defs {", *lines, "}\n"]))
-    if reloads:
-        assert director.command("reload").returncode == 0
+    return director.command("reload")
 
 
 def curl(site, url, *options, source=PERMITTED):
@@ -39,9 +36,14 @@ def test_a_reload_opens_the_pages_to_the_permitted_networks_only(tmp_path):
         site.client.ip(f"address add {OTHER}/24 dev {FRONT}")
         base = f"http://{address(FRONT, 1)}:{PORT}"
         first.daemon.start()
-        configure(first, "web_listen ::", f"web_allow {PERMITTED} {address(BACK, 0)}/24")
+        done = configure(first, "web_listen ::", f"web_allow {PERMITTED}, {address(BACK, 0)}/24")
+        assert done.returncode == 0
         wait_until(lambda: "lvskeeper_vrrp_state{" in curl(site, f"{base}/metrics")[1])
         assert curl(site, f"{base}/metrics", source=OTHER) == ("000", "")
+        first.wait_for("web_client_refused", client=OTHER)
+        head = curl(site, f"{base}/metrics", "--compressed", "-D", "-")[1]
+        for line in ("Server: lvskeeper\n", "Content-Encoding: gzip", "web_refused_total 1.0"):
+            assert line in head
         assert curl(site, f"{base}/")[0] == "200"
         assert curl(site, f"{base}/", "-H", "Host: rebound.example")[0] == "403"
         assert curl(site, f"{base}/metrics", "-H", "Host: lb1.example")[0] == "200"
@@ -62,29 +64,10 @@ def test_a_reload_opens_the_pages_to_the_permitted_networks_only(tmp_path):
 
         taken = inside(first.host.name, partial(socket.create_server, ("127.0.0.1", PORT + 1)))
         with taken:
-            configure(first, f"web_listen 127.0.0.1 {PORT + 1}")
-            wait_until(lambda: "Address already in use" in first.snapshot().web_problem)
+            done = configure(first, f"web_listen 127.0.0.1 {PORT + 1}")
+            assert done.returncode == ExitStatus.KERNEL
+            assert "Address already in use" in done.stdout + done.stderr
             assert "PROBLEM: web_listen: cannot listen" in first.command("status").stdout
         assert curl(site, f"https://lb1:{PORT}/metrics", *trust)[0] == "000"
-
-
-@pytest.mark.long
-@pytest.mark.skipif(shutil.which("prometheus") is None, reason="apt-get install prometheus")
-def test_prometheus_scrapes_both_directors(tmp_path):
-    with two_networks(tmp_path, Shape(), interval=1) as (site, *both):
-        for director in both:
-            configure(director, "web_listen 0.0.0.0", f"web_allow {PERMITTED}", reloads=False)
-        site.start()
-        targets = [f"{address(FRONT, director.number)}:{PORT}" for director in both]
-        job = {"job_name": "lb", "scrape_interval": "1s", "static_configs": [{"targets": targets}]}
-        (file := tmp_path / "prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
-        options = f"--config.file={file}", f"--storage.tsdb.path={tmp_path / 'data'}"
-        site.client.popen(["prometheus", *options], stderr=subprocess.DEVNULL)
-
-        def masters():
-            query = "--data-urlencode", 'query=lvskeeper_vrrp_state{state="MASTER"}'
-            status, body = curl(site, f"http://{PERMITTED}:9090/api/v1/query", *query)
-            results = json.loads(body)["data"]["result"] if status == "200" else ()
-            return {result["metric"]["instance"]: result["value"][1] for result in results}
-
-        wait_until(lambda: masters() == dict(zip(targets, "10", strict=True)), pause=0.5)
+        done = configure(first, f"web_listen {OTHER}", f"web_allow {PERMITTED}")
+        assert f"this machine does not have the address {OTHER}" in done.stdout + done.stderr

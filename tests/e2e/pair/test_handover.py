@@ -13,7 +13,8 @@ from support.vrrp.lan import HAS_KEEPALIVED, Keepalived
 from support.waiting import wait_until
 
 from lvskeeper.errors import ExitStatus
-from lvskeeper.observe.page.overview import directors, problem_lines
+from lvskeeper.observe.page.overview import directors
+from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = pytest.mark.root
 
@@ -56,7 +57,7 @@ def a_handover_lasts(folder):
         snapshot, line = first.snapshot(), "by root (new kernel): front, back, master only if"
         assert line in first.command("status").stdout
         assert line in "".join(directors(snapshot).itertext())
-        assert not list(problem_lines(snapshot))
+        assert not list_problems(snapshot)
         metrics = first.command("metrics").stdout
         assert 'handover_age_seconds{by="root",reason="new kernel",vrrp_instance="back"}' in metrics
 

@@ -10,7 +10,8 @@ from support.vrrp.lan import HAS_KEEPALIVED, Keepalived
 from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.machine.timers import master_down_time
-from lvskeeper.observe.page.overview import problem_lines
+from lvskeeper.observe.status.problem_kinds import ProblemKind
+from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = pytest.mark.root
 
@@ -73,7 +74,7 @@ def without_the_keyword(folder):
         site.lose(ADVERTS)
         for director in (first, second):
             director.wait_for("vrrp_two_masters", instance="front", nodes="lb1, lb2")
-            assert "has two masters" in {line.text for line in problem_lines(director.snapshot())}
+            assert ProblemKind.TWO_MASTERS in {it.kind for it in list_problems(director.snapshot())}
         problem = "PROBLEM: instance front has two masters: lb1 and lb2 each report"
         assert problem in first.command("status").stdout
         assert "PROBLEM: there have been two masters" in explained(second)
@@ -160,7 +161,7 @@ def test_a_tracked_port_of_a_bond_below_a_vlan_delays_nothing(tmp_path):
         site.traffic.wait_for(second)
         (tmp_path / first.name).write_text("0")
         site.traffic.wait_for(first)
-        assert not [line for it in (first, second) for line in problem_lines(it.snapshot())]
+        assert not [line for it in (first, second) for line in list_problems(it.snapshot())]
         site.lose("iifname tag1")
         wait_until(lambda: site.holders() == [second])
 

@@ -7,9 +7,15 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from support.observe import problem_cases as made
+from support.observe.problem_cases import after, cases
 from support.paths import ROOT
 
-from lvskeeper.observe.metrics.dashboards import ALERTS, RULES, Alert
+from lvskeeper.observe.metrics.alerts import ALERTS, Alert
+from lvskeeper.observe.metrics.dashboards import RULES
+from lvskeeper.observe.metrics.exposition import expose
+from lvskeeper.observe.metrics.metric import Facts
+from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
 
 pytestmark = pytest.mark.skipif(
     shutil.which("promtool") is None, reason="no promtool here: apt-get install prometheus"
@@ -94,7 +100,7 @@ def test_a_dead_director_is_found_whatever_its_job_is_called(tmp_path: Path) -> 
     ]
     (alert,) = (one for one in ALERTS if one.name == "LvskeeperGone")
     expected = {
-        "exp_labels": {"severity": "critical", "job": "lb", "instance": "a"},
+        "exp_labels": {"severity": "warning", "job": "lb", "instance": "a"},
         "exp_annotations": {"summary": alert.summary, "description": alert.do},
     }
     checked = [
@@ -147,7 +153,7 @@ def test_silence_is_an_alert_if_it_lasts(tmp_path: Path) -> None:
     ]
     (alert,) = (one for one in ALERTS if one.name == "LvskeeperVirtualServerSilent")
     expected = {
-        "exp_labels": {"severity": "critical", **labels},
+        "exp_labels": {"severity": "warning", **labels},
         "exp_annotations": {
             "summary": f"No client of virtual server {name} gets a reply.",
             "description": alert.do,
@@ -166,6 +172,10 @@ REAL = f'{VIRTUAL}, real_server="10.0.0.1:80"'
 SESSION = 'session="gw", neighbour="192.0.2.1"'
 OFF, ON, STILL, RISING = "0x80", "1x80", "7x80", "0+1x80"
 CAUSES = {
+    "Outage": ('subject="web"', {'problems{kind="firewall", cost="outage"': ("_x80", ON)}),
+    "AllGone": ("", {"lvskeeper_info": (ON, "1x4"), "up": (ON, "1x4 0x76")}),
+    "Problem": ("", {'problems{kind="notify_failed"': ("_x80", ON)}),
+    "MonitoringFails": ("", {'problems{kind="snmp_fails"': ("_x80", ON)}),
     "Gone": ("", {"lvskeeper_info": (ON, "1x4"), "up": (ON, "1x4 0x76")}),
     "RoleSilent": ('role="router"', {"role_answers": (ON, OFF)}),
     "ReloadFailed": ('result="refused"', {"last_reload_successful": (ON, OFF)}),
@@ -230,6 +240,49 @@ def test_each_alert_fires_for_the_sick_director_only(alert: Alert, tmp_path: Pat
         "exp_samples": [{"labels": '{cluster="sick"}', "value": 1}],
     }
     check_rules(tmp_path, series, query, kind="promql_expr_test")
+
+
+def scraped(**directors) -> list[dict[str, str]]:
+    """Return the series of the *directors* of a pair, each of which keeps its snapshot."""
+    series = []
+    for name, snapshot in directors.items():
+        text = expose(Facts(snapshot, snapshot.daemon.taken, {})).decode()
+        for line in ("up 1", *text.splitlines()):
+            if found := re.fullmatch(r"(\w+)(?:\{(.*)\})? (\S+)", line):
+                labels = ", ".join(filter(None, (f'job="lb", instance="{name}"', found[2])))
+                series.append({"series": f"{found[1]}{{{labels}}}", "values": f"{found[3]}x20"})
+    return series
+
+
+def is_firing(selector: str, *, expected: bool = True) -> dict:
+    return {
+        "expr": f'group(ALERTS{{alertstate="firing", {selector}}})',
+        "eval_time": "4m",
+        "exp_samples": [{"labels": "{}", "value": 1}] * expected,
+    }
+
+
+@pytest.mark.parametrize("kind", ProblemKind, ids=lambda kind: kind.label)
+def test_a_problem_is_critical_only_if_clients_are_not_served(kind, tmp_path):
+    snapshot = cases()[kind]
+    peer = after(made.follows) if snapshot.router.instances[0].held else after()
+    general = "MonitoringFails" if kind.cost is Cost.NONE else "Problem"
+    severity = "info" if kind.cost is Cost.NONE else "warning"
+    check_rules(
+        tmp_path,
+        scraped(sick=snapshot, peer=peer),
+        is_firing(f'alertname="Lvskeeper{kind.alert or general}", severity="{severity}"'),
+        is_firing('severity="critical"', expected=kind.cost is Cost.OUTAGE),
+        is_firing('instance="peer"', expected=False),
+        kind="promql_expr_test",
+    )
+
+
+def test_what_the_peer_covers_is_no_outage_until_it_fails_there_too(tmp_path):
+    backup = after(made.all_servers_fail, made.follows)
+    for master, is_outage in ((after(), False), (after(made.all_servers_fail), True)):
+        critical = is_firing('severity="critical"', expected=is_outage)
+        check_rules(tmp_path, scraped(a=master, b=backup), critical, kind="promql_expr_test")
 
 
 def check_rules(

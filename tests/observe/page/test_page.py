@@ -29,13 +29,11 @@ async def snapshot_of(site):
 
 
 @pytest.mark.asyncio
-async def test_it_says_when_the_traffic_dropped():
+async def test_it_says_when_the_traffic_fell():
     site = BusySite(2)
     seen = await snapshot_of(site)
     clock = time.strftime("%H:%M", time.localtime(seen.daemon.time - DROPPED * HOUR.step))
-    assert re.findall(r"traffic dropped at (\S+) from \S+ MB/s", words(seen, site.history)) == [
-        clock
-    ]
+    assert re.findall(r"traffic fell at (\S+) from \S+ MB/s", words(seen, site.history)) == [clock]
 
 
 @pytest.mark.asyncio
@@ -63,8 +61,8 @@ async def test_it_shows_what_an_operator_ordered():
     servers = tuple(replace(one, override=order, serving=False) for one in virtual.servers)
     director = replace(seen.director, virtual_servers=(replace(virtual, servers=servers),))
     text = words(replace(seen, director=director))
-    assert "draining, 7 connections left; by root 12 s ago: new kernel" in text
-    assert "1 of 1 service not served" in text
+    assert "draining, 7 open or closing connections left; by root 12 s ago: new kernel" in text
+    assert "Not all clients are served; MASTER; 0 of 1 service up" in text
 
 
 @pytest.mark.asyncio
@@ -140,7 +138,7 @@ async def test_floods_and_denials_are_shown_and_counters_open_when_clients_are_h
         return render_page(replace(seen, director=director), History(), Choice()).decode()
 
     text = re.sub("<[^>]*>", "", page(0))
-    assert "is in a SYN flood for 7.0 sMore than 50 SYNs" in text
+    assert "is in a SYN flood for 7.0 smore than 50 SYNs" in text
     assert "FLOOD for 7.0 s" in text
     assert "203.0.113.73.0 swith undenyrootscans" in text
     assert '<details data-key="PROXY headers" class="counters">' in page(0)

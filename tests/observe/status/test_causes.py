@@ -4,10 +4,11 @@ import pytest
 from msgspec.structs import replace
 from support.observe.incidents import Incident
 
+from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.director import snapshot as director_snapshot
-from lvskeeper.observe.status.explain import explain_server, explain_virtual
+from lvskeeper.observe.status.explain import explain_server
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.text import render_status, server_section
 from lvskeeper.observe.views.director import CookiesView, TrafficView
@@ -40,7 +41,7 @@ FIRST, SECOND = "198.51.100.1:80", "198.51.100.2:80"
 def site(protocol: str = "TCP", first: str = "198.51.100.1", port: int = 80) -> Incident:
     """Return a director whose servers are up."""
     text = SITE.replace("PROTOCOL", protocol).replace("FIRST", first).replace("PORT", str(port))
-    it = Incident(text)
+    it = Incident(text, devices={"192.0.2.1": "eth0"})
     for server in (f"{first}:80", SECOND):
         it.probe(server, Phase.DONE)
     return it
@@ -48,16 +49,15 @@ def site(protocol: str = "TCP", first: str = "198.51.100.1", port: int = 80) -> 
 
 def explanation(snapshot: Snapshot, now: float) -> tuple[str, str]:
     """Return what status and explain say."""
-    director = snapshot.director
-    assert director is not None
-    (virtual,) = director.virtual_servers
-    return render_status(snapshot, now), str(explain_virtual(virtual, director, None))
+    (virtual,) = snapshot.director.virtual_servers
+    (explained,) = explanations(snapshot, "vs", virtual.name, now)
+    return render_status(snapshot, now), str(explained)
 
 
 async def test_nothing_is_said_where_all_is_well() -> None:
     it = site()
     status, explained = explanation(await it.snapshot(), it.now)
-    assert "Virtual servers that may not respond to clients" not in status
+    assert "PROBLEM" not in status
     assert "uthreshold" not in explained
 
 
@@ -130,8 +130,9 @@ async def test_a_firewall_that_stops_clients() -> None:
     status, explained = explanation(seen, it.now)
     chain = "`policy drop` of chain ip filter FORWARD (Docker)"
     sentence = f"{chain} drops the replies of tcp 192.0.2.1:80"
-    assert f"PROBLEM: {sentence}: run {command}\n" in status
-    assert f"  - its clients get no answer: {sentence}\n    - run {command}\n" in explained
+    for text in (status, explained):
+        assert f"PROBLEM: a firewall stops clients: {sentence}\n" in text
+        assert f"  -> run {command}\n" in text
 
 
 async def test_status_and_explain_say_when_clients_are_reset() -> None:

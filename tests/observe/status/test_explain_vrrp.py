@@ -2,14 +2,17 @@
 
 import pytest
 from msgspec.structs import replace
-from support.observe.incidents import SITE, Incident
+from support.observe.incidents import SITE, START, Incident
+from support.observe.problem_cases import with_instance, with_router
 
+from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.vrrp.states import FaultKind
-from lvskeeper.observe.status.explain_vrrp import CURES, explain_instance
+from lvskeeper.observe.status.explain_vrrp import CURES
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import PeerView
 
+MISSING = "interface missing (vrrp.5)"
 NO_IPVLAN = ProblemView("make ipvlan vrrp.5 on eth0", "Operation not supported")
 
 
@@ -28,12 +31,16 @@ def test_each_fault_has_a_cure():
             "192.0.2.9 is master with the lower priority 50",
         ),
         ({"ended_sessions": ("router",)}, "BFD session router is DOWN"),
-        ({"state": "FAULT", "faults": ("interface missing (vrrp.5)",)}, "Operation not supported"),
+        (
+            {"state": "FAULT", "faults": (MISSING,), "fault_kinds": {MISSING: "INTERFACE_MISSING"}},
+            "Operation not supported",
+        ),
     ],
 )
 async def test_it_names_the_cause(fields, words):
-    router = replace((await Incident(SITE).snapshot()).router, refusals=(NO_IPVLAN,))
-    text = str(explain_instance(replace(router.instances[0], **fields), router))
+    snapshot = with_router(await Incident(SITE).snapshot(), refusals=(NO_IPVLAN,))
+    (explained,) = explanations(with_instance(snapshot, **fields), "instance", "one", START)
+    text = str(explained)
     assert words in text
     assert ("ipvlan" in text) is ("faults" in fields)
 

@@ -4,6 +4,7 @@ LVSKEEPER_GOLDEN=write renews the files; read the difference.
 """
 
 import os
+import shlex
 from collections.abc import Callable
 
 import pytest
@@ -11,6 +12,7 @@ from support.observe.incidents import SITE, START, Incident
 from support.paths import GOLDEN
 
 from lvskeeper.cli.commands.events import line_of
+from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.fullnat.capacity import Load, Place, PoolUse, State
 from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
 from lvskeeper.core.fullnat.sync_readiness import Risk
@@ -18,7 +20,6 @@ from lvskeeper.core.health.spec import Phase
 from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
-from lvskeeper.observe.status.explain import explain_server, explain_virtual
 from lvskeeper.observe.status.explain_vrrp import explain_instance
 from lvskeeper.observe.status.text import SECTIONS, render_status
 from lvskeeper.observe.views.director import StateSyncView
@@ -131,16 +132,12 @@ def text_of(snapshot: Snapshot, now: float) -> str:
         parts += [f"$ lvskeeper status {word}", str(section(snapshot, now))]
     director, router = snapshot.director, snapshot.router
     assert director is not None
+    things = [("instance", instance.name) for instance in (router.instances if router else ())]
     for virtual in director.virtual_servers:
-        explained = explain_virtual(virtual, director, router, now - director.taken)
-        parts += [f"$ lvskeeper explain vs '{virtual.name}'", str(explained)]
-        for server in virtual.servers:
-            explanation = explain_server(server, virtual, now - director.taken)
-            parts += [f"$ lvskeeper explain rs {server.name}", str(explanation)]
-    for instance in router.instances if router else ():
-        assert router is not None
-        explanation = explain_instance(instance, router, now - router.taken)
-        parts += [f"$ lvskeeper explain instance {instance.name}", str(explanation)]
+        things += [("vs", virtual.name), *(("rs", server.name) for server in virtual.servers)]
+    for kind, name in things:
+        (explanation,) = explanations(snapshot, kind, name, now)
+        parts += [f"$ lvskeeper explain {kind} {shlex.quote(name)}", str(explanation)]
     return "\n".join(parts)
 
 

@@ -23,7 +23,7 @@ def snapshot(virtual: VirtualView) -> Snapshot:
 
 def test_a_draining_server_says_so_with_what_is_left() -> None:
     assert in_words(DRAIN) == (
-        "draining, 3 connections left, 4 min 0 s at most, ends in 29 min 0 s; "
+        "draining, 3 open or closing connections left, 4 min 0 s at most, ends in 29 min 0 s; "
         "by anna 1 min 0 s ago: new disks"
     )
     rows = server_section(snapshot(VIRTUAL), 100.0).rows
@@ -50,7 +50,7 @@ def test_a_disabled_virtual_server_is_one_row() -> None:
 
 def test_explain_names_the_order_and_what_lifts_it() -> None:
     text = str(explain_server(SERVER, VIRTUAL))
-    assert "out of service by an operator: draining, 3 connections left" in text
+    assert "out of service by an operator: draining, 3 open or closing connections left" in text
     assert "`lvskeeper undrain 192.0.2.1:80`" in text
     weight = OverrideView("weight", "set", 5, 1.0, None, None, None, None, "", "", "")
     serving = replace(OTHER, weight=5, effective=5, override=weight)

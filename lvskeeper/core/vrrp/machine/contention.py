@@ -65,7 +65,10 @@ class Contention(Struct, frozen=True):
 
     def __str__(self) -> str:
         weaker = format_address(self.weaker.address)
-        return f"{self.stronger} and {self.weaker}: {weaker} should step down ({self.why})"
+        lower = "address" if self.stronger.priority == self.weaker.priority else "priority"
+        return (
+            f"{self.stronger} and {self.weaker}: {weaker} should step down (its {lower} is lower)"
+        )
 
 
 @final

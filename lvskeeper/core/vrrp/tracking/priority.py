@@ -168,6 +168,8 @@ def evaluate(
                 possible.append(Term(track.id, highest))
         elif term is None:
             fault = Fault(_FAULTS[track.id.kind], track.id.name)
+            if track.reverse and track.id.kind is not TrackKind.FILE:
+                fault = Fault(FaultKind.REVERSED, str(track.id))
             (impairments if track.impairs else faults).add(fault)
         else:
             if term:

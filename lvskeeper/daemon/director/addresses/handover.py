@@ -25,7 +25,7 @@ from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.views.director import HandoverProgressView, HandoverView, IpvsProcessView
 from lvskeeper.typing_compat import override
-from lvskeeper.units import escape_controls
+from lvskeeper.units import stored
 
 _FILE: Final = "handover.json"
 RUN_ESTIMATION: Final = "net/ipv4/vs/run_estimation"
@@ -88,8 +88,8 @@ class Handover(Component):
         if not self._announcing():
             hint = "Add announce to the virtual servers that other nodes serve, too."
             raise RequestError("refused", "no virtual server has announce", hint)
-        self._save(HandoverOrder(asyncio.get_running_loop().time(), by, escape_controls(reason)))
-        self._emit(events.HandoverBegan(len(self._vips.here), by, reason))
+        self._save(HandoverOrder(asyncio.get_running_loop().time(), by, stored(reason)))
+        self._emit(events.HandoverBegan(len(self._vips.here), by, stored(reason)))
         await self.withdraw()
 
     async def cancel(self, by: str) -> None:

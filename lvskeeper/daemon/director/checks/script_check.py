@@ -59,9 +59,11 @@ class ScriptProber:
         phase, detail, weight = _interpret(end, given, spec.connect_timeout)
         elapsed = asyncio.get_running_loop().time() - begin
         killed = end.code == -signal.SIGKILL and not end.timed_out  # perhaps for lack of memory
-        return ProbeResult(
-            phase, detail, elapsed, weight=weight, errno=errno.ENOMEM if killed else 0
-        )
+        last = end.output.rpartition("\n")[2] if phase is Phase.STATUS else ""
+        if output := one_line(last, OUTPUT_SHOWN):
+            detail += f": {output}"
+        number = errno.ENOMEM if killed else 0
+        return ProbeResult(phase, detail, elapsed, weight=weight, errno=number, output=output)
 
 
 def _interpret(end: ScriptResult, script: ScriptRun, limit: float) -> tuple[Phase, str, int | None]:
@@ -75,5 +77,4 @@ def _interpret(end: ScriptResult, script: ScriptRun, limit: float) -> tuple[Phas
     if script.dynamic and end.code > 1:
         return Phase.DONE, "", end.code - 2
     ending = f"exit status {end.code}" if end.code > 0 else f"killed by signal {-end.code}"
-    last = one_line(end.output.rpartition("\n")[2], OUTPUT_SHOWN)
-    return Phase.STATUS, f"{ending}: {last}" if last else ending, None
+    return Phase.STATUS, ending, None

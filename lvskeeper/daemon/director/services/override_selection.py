@@ -11,11 +11,17 @@ from lvskeeper.daemon.ipc.requests import Override, RequestError
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
 from lvskeeper.observe.status.virtual_names import first_unknown, names_of
 from lvskeeper.observe.views.nodes import SharedOrder
-from lvskeeper.units import Address, escape_controls, format_address, parse_address
+from lvskeeper.units import (
+    MAX_REASON,
+    Address,
+    escape_controls,
+    format_address,
+    parse_address,
+    stored,
+)
 
 MAX_WEIGHT: Final = 2**31 - 1
 MAX_SECONDS: Final = 366 * 86_400.0
-MAX_REASON: Final = 200
 
 
 def check(request: Override) -> None:
@@ -58,7 +64,7 @@ def select(
 
 def read_shared(shared: SharedOrder, now: float) -> tuple[Subject, Stamp, Order | None] | None:
     """Return another node's order or its end; ``None`` if no valid command could produce it."""
-    stamp, view = Stamp(shared.given, _plain(shared.node)), shared.override
+    stamp, view = Stamp(shared.given, stored(shared.node)), shared.override
     try:
         server = None
         if shared.real_server:
@@ -78,15 +84,11 @@ def read_shared(shared: SharedOrder, now: float) -> tuple[Subject, Stamp, Order 
         weight=view.weight if kind is Kind.WEIGHT else 0,
         until=None if view.expires_in is None else now + view.expires_in,
         deadline=None if view.deadline_in is None else now + view.deadline_in,
-        by=_plain(view.by),
-        reason=_plain(view.reason),
+        by=stored(view.by),
+        reason=stored(view.reason),
         stamp=stamp,
     )
     return subject, stamp, order
-
-
-def _plain(text: str) -> str:
-    return escape_controls(text)[:MAX_REASON]
 
 
 def is_named(names: Collection[str], wanted: Iterable[str]) -> bool:

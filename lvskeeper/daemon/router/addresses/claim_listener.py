@@ -12,6 +12,7 @@ from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Occasion, State
 from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.daemon.router.addresses.other_holders import OtherHolders
 from lvskeeper.daemon.router.addresses.vmacs import VIRTUAL_MAC
 from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
@@ -52,6 +53,7 @@ class ClaimListener(Component):
         self._held: dict[Place, InstanceRuntime] = {}
         self._unreported: dict[Place, list[vip_events.VipClaimed]] = {}
         """Claims whose report waits for the next answer, because they may yet prove legitimate."""
+        self._holders: Final = OtherHolders()
         self._receivers: dict[SocketKey, ClaimReceiver] = {}
         self._watched: dict[SocketKey, frozenset[Address]] = {}
         self._problems = ReportedProblems[Event]()
@@ -78,6 +80,7 @@ class ClaimListener(Component):
         held = {place: runtime for runtime in self._instances.masters() for place in runtime.places}
         for place in self._held.keys() - held.keys():
             self._claims.forget(place)
+            self._holders.forget(place)
             self._unreported.pop(place, None)
         self._held = held
         self._note_rivals()
@@ -161,6 +164,7 @@ class ClaimListener(Component):
         ):
             for event in self._unreported.pop(place, ()):
                 self._emit(event)
+                self._holders.suspect(place, event.mac)
         self._note_rivals()
         if self._answering is not None:
             self._answering.cancel()
@@ -191,8 +195,15 @@ class ClaimListener(Component):
         self._announce(self._claims.on_timer(self._loop.time() + 0.001))
 
     @override
+    def upkeep(self, now: float) -> None:
+        self._holders.poll(now)
+
+    @override
     def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
-        rival = self._rivals.get(self._instances.runtimes[key])
+        runtime = self._instances.runtimes[key]
+        rival = self._rivals.get(runtime)
+        if view.held and (claims := self._holders.of(runtime.places)):
+            view = replace(view, claims=claims)
         if rival is None or view.contention:
             return view
         text = f"the machine with MAC {rival.mac.hex(':')} is master too: {UNHEARD}"
@@ -204,6 +215,7 @@ class ClaimListener(Component):
 
     @override
     def close(self) -> None:
+        self._holders.close()
         for handle in (self._following, self._answering):
             if handle is not None:
                 handle.cancel()

@@ -30,7 +30,7 @@ from lvskeeper.observe.views.director import (
 )
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.typing_compat import override
-from lvskeeper.units import escape_controls, format_address
+from lvskeeper.units import escape_controls, format_address, stored
 
 FILE: Final = "vrrp_handover.json"
 FORM: Final = 1
@@ -178,7 +178,7 @@ class HandoverOrders(Component):
         names = [self._instances.runtimes[key].name for key in keys]
         unchecked = not all(doubt.peer for doubt in doubts)
         lowered = max((doubt.lowered for doubt in doubts), default=0)
-        now, reason = self._loop.time(), escape_controls(request.reason)
+        now, reason = self._loop.time(), stored(request.reason)
         known_loss = self._election.greatest_loss(keys, now)
         order = Order(now, by, reason, unchecked, lowered, known_loss)
         if request.instances:

@@ -14,7 +14,7 @@ from lvskeeper.observe.events import links as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.director import ADVERTS, SILENT_LINK, ProblemView
 from lvskeeper.observe.views.router import InstanceView, LinkView, RouterView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_address, format_duration
@@ -129,7 +129,7 @@ class SilentLinks(Component):
         name, where = self._instances.runtimes[key].name, key.interface or "any interface"
         text = f"instance {name} receives no adverts on {where}, although {why}"
         return _Finding(
-            ProblemView(text, _CHECK_FILTERS, name, keyword="adverts"),
+            ProblemView(text, _CHECK_FILTERS, name, keyword=ADVERTS),
             events.VrrpAdvertsMissing(name, where, why),
             events.VrrpAdvertsBack(name, where),
         )
@@ -142,7 +142,7 @@ class SilentLinks(Component):
                 if link.name in peer.echoes or link.failed:
                     text = f"no heartbeats pass to and from {name} on {link.name}: {result}"
                     yield (link.name, name), _Finding(
-                        ProblemView(text, _CHECK_PORTS, keyword="silent link"),
+                        ProblemView(text, _CHECK_PORTS, keyword=SILENT_LINK),
                         events.VrrpLinkSilent(link.name, name, result),
                         events.VrrpLinkBack(link.name, name),
                     )  # fmt: skip

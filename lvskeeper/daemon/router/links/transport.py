@@ -12,19 +12,16 @@ from lvskeeper.core.vrrp.links.spec import family_of
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import FAR_AWAY, RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 from lvskeeper.kernel.network.heartbeat_sockets import DatagramSocket, FrameSocket
 from lvskeeper.kernel.network.ip_signs import Pinger, TrafficTap
 from lvskeeper.kernel.network.link_prober import LinkProber
 from lvskeeper.kernel.network.neighbour_table import recent_neighbours
-from lvskeeper.units import NO_ADDRESS, Address, is_link_local, parse_address
+from lvskeeper.units import NO_ADDRESS, Address, is_link_local
 
 MAX_SURVEYED: Final = 8
 """Links whose neighbours one survey reads; more of them take turns."""
-
-_FAR_AWAY: Final = tuple(map(parse_address, ("198.18.0.0", "2001:2::")))
-"""Addresses that no machine has (RFC 6890). Their next hops are the default gateways."""
 
 
 @final
@@ -144,7 +141,7 @@ class Transport:
 
         Raises :class:`OperatorError`.
         """
-        hops = {address: self._routes.next_hop(address) for address in (*_FAR_AWAY, *self._peers)}
+        hops = {address: self._routes.next_hop(address) for address in (*FAR_AWAY, *self._peers)}
         devices = {peer: self._table.name(hops[peer][1]) for peer in self._peers}
         self._other_devices = set(devices.values()) - self._watched.keys() - {"", "lo"}
         for peer, device in devices.items():
@@ -155,8 +152,8 @@ class Transport:
                 # The bridge or port that fails has a link-local address itself, and would answer.
                 recent = recent_neighbours(link.index, 2 * MAX_NEIGHBOURS)
                 found = chain(routed, filterfalse(is_link_local, recent))
-                unusable = self._virtual.union(_FAR_AWAY)
-                defaults = (hops[far][0] for far in _FAR_AWAY if hops[far][1] == link.index)
+                unusable = self._virtual.union(FAR_AWAY)
+                defaults = (hops[far][0] for far in FAR_AWAY if hops[far][1] == link.index)
                 gateways = [address for address in defaults if address not in unusable]
                 yield name, [address for address in found if address not in unusable], gateways
 

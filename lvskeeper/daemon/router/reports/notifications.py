@@ -1,6 +1,6 @@
 """Passes transitions to the notifier: notify scripts, named pipes, mails and the sync daemon."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
@@ -12,6 +12,7 @@ from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shar
 from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
@@ -122,6 +123,10 @@ class Notifications(Component):
             self._delayed[subject] = self._loop.call_later(backups[0].master_down, notify)
         else:
             notify()
+
+    @override
+    def problems(self) -> Iterable[ProblemView]:
+        return self._notifier.problems()
 
     @override
     def before_stop(self) -> None:

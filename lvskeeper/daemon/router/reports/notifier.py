@@ -1,6 +1,6 @@
 """Report transitions of instances and groups by script, named pipe and mail."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final, Literal, TypeAlias, assert_never, final
 
 import msgspec
@@ -11,7 +11,7 @@ from lvskeeper.core.vrrp.states import Cause, State
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY
 from lvskeeper.daemon.notify.fifos import Fifos
-from lvskeeper.daemon.notify.script_events import script_events, waiting_event
+from lvskeeper.daemon.notify.script_events import how_it_failed, script_events, waiting_event
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
 from lvskeeper.daemon.notify.vrrp_text import alert, state_line
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
@@ -20,6 +20,7 @@ from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import Notifies, RouterSpec
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.views.director import NOTIFY, ProblemView
 
 Kind: TypeAlias = Literal["INSTANCE", "GROUP"]
 
@@ -55,6 +56,10 @@ class VrrpNotifier:
         self._members: dict[str, tuple[str, ...]] = {}
         self._last: dict[str, tuple[str, Script | None]] = {}
         """Event name and script of the last event of each instance."""
+        self._keywords: dict[str, dict[tuple[str, ...], str]] = {}
+        """By subject: the keyword of each command that its last transition has started."""
+        self._failures: dict[str, dict[str, str]] = {}
+        """By subject: how these have failed, by keyword."""
         self._masters: set[str] = set()
         self._role = SyncRole(master=False)
         self._scripts = ScriptQueue(
@@ -231,7 +236,13 @@ class VrrpNotifier:
             argv = (*notifies.any.argv, kind, name, word, str(priority))
             scripts.append(replace(notifies.any, argv=argv))
         facts = self._facts(kind, name, word, priority, cause)
-        self._scripts.submit(f"{kind.lower()} {name}", scripts, facts, passing=False)
+        subject = f"{kind.lower()} {name}"
+        self._keywords[subject] = {
+            started.argv: f"notify_{word.lower()}" if started is script else "notify"
+            for started in scripts
+        }
+        self._failures[subject] = {}
+        self._scripts.submit(subject, scripts, facts, passing=False)
 
     def _ran(self, group: str, word: str, script: Script | None) -> bool:
         """Return whether *script* already ran for a member of *group* that had the same event."""
@@ -265,3 +276,15 @@ class VrrpNotifier:
     def _on_script(self, outcome: ScriptOutcome) -> None:
         for event in script_events(outcome):
             self._emit(event)
+        if keyword := self._keywords.get(outcome.subject, {}).get(outcome.argv):
+            self._failures[outcome.subject][keyword] = "" if outcome.ok else how_it_failed(outcome)
+
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield the scripts of each present state that have failed; none runs a second time."""
+        subjects = [(f"instance {name}", name) for name in self._last]
+        subjects += ((f"group {name}", names[0]) for name, names in self._members.items() if names)
+        for subject, instance in subjects:
+            for keyword, how in self._failures.get(subject, {}).items():
+                if how:
+                    text = f"{keyword} of {subject} has failed, and is not run again: {how}"
+                    yield ProblemView(text, part=instance, keyword=NOTIFY)

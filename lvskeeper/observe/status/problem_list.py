@@ -1,0 +1,318 @@
+"""The one list of all that is wrong, which every view shows."""
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import Final, final
+
+from msgspec import Struct
+
+from lvskeeper.core.vrrp.states import FaultKind
+from lvskeeper.observe.events.health import ChecksLate
+from lvskeeper.observe.status.causes import causes
+from lvskeeper.observe.status.kernel_state import Misplaced, misplaced_addresses
+from lvskeeper.observe.status.override_text import in_words as override_in_words
+from lvskeeper.observe.status.problem_kinds import ELSEWHERE, Cost
+from lvskeeper.observe.status.problem_kinds import ProblemKind as Kind
+from lvskeeper.observe.status.state_age import virtual_age
+from lvskeeper.observe.status.text_nodes import describe
+from lvskeeper.observe.status.text_table import count, format_age, in_words
+from lvskeeper.observe.views.director import (
+    ADVERTS,
+    NOTIFY,
+    SILENT_LINK,
+    IpvsProcessView,
+    ProblemView,
+    ServerView,
+    VirtualView,
+)
+from lvskeeper.observe.views.nodes import ClusterSummary
+from lvskeeper.observe.views.role_title import role_title
+from lvskeeper.observe.views.router import InstanceView
+from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot
+
+OFTEN: Final = 3
+"""This many restarts indicate a persistent problem."""
+NEARLY_FULL: Final = 0.8
+"""Share of the conntrack table."""
+
+_NOT_UP: Final = {
+    "down": (Kind.SERVICE_DOWN, "is down"),
+    "sorry": (Kind.SERVICE_DOWN, "has only its sorry server"),
+    "weak": (Kind.QUORUM_LOST, "has lost its quorum"),
+}
+_BY_KEYWORD: Final = {
+    SILENT_LINK: Kind.SILENT_LINK,
+    ADVERTS: Kind.ADVERTS_MISSING,
+    NOTIFY: Kind.NOTIFY_FAILED,
+}
+_HEALTH_TESTS: Final = frozenset(
+    kind.name for kind in (FaultKind.SCRIPT, FaultKind.PROCESS, FaultKind.REVERSED)
+)
+"""Their failure says that the service itself does not work on a director."""
+_RANK: Final = {cost: rank for rank, cost in enumerate(Cost)}
+
+
+@final
+class ProblemEntry(Struct, frozen=True):
+    """One problem."""
+
+    kind: Kind
+    subject: str
+    """The name of what has it; empty for the daemon."""
+    text: str
+    cause: str = ""
+    lasted: float | None = None
+    remedy: str = ""
+    """A better next step than the usual one of its kind."""
+    affects: tuple[str, ...] = ()
+    """The names of other things whose explanations show it."""
+    is_idle: bool = False
+    """Whether the clients that it would stop go to another director."""
+
+    @property
+    def cost(self) -> Cost:
+        """What it means for clients."""
+        return Cost.RISK if self.is_idle and self.kind.cost is Cost.OUTAGE else self.kind.cost
+
+    @property
+    def effect(self) -> str:
+        """The same as a sentence."""
+        return self.kind.effect if self.cost is self.kind.cost else ELSEWHERE
+
+    @property
+    def step(self) -> str:
+        """What to do next."""
+        return self.remedy or self.kind.step.format(self.subject)
+
+
+def list_problems(snapshot: Snapshot) -> list[ProblemEntry]:
+    """Return all that is wrong, the worst first."""
+    return sorted(_problems(snapshot), key=lambda problem: _RANK[problem.cost])
+
+
+def _problems(snapshot: Snapshot) -> Iterator[ProblemEntry]:
+    yield from _of_processes(snapshot)
+    yield from map(_of_addresses, misplaced_addresses(snapshot))
+    for instance in snapshot.router.instances if snapshot.router else ():
+        yield from _of_instance(instance)
+    yield from (_of_refusal(refusal, snapshot) for refusal in snapshot.refusals)
+    if snapshot.director:
+        yield from _of_services(snapshot.director, snapshot)
+        yield from _of_servers(snapshot.director.virtual_servers)
+        yield from _of_ipvs_process(snapshot.director)
+    for session in snapshot.bfd.sessions if snapshot.bfd else ():
+        if session.purpose == "configured" and session.state != "UP":
+            text = f"BFD session {session.name} is down"
+            yield ProblemEntry(
+                Kind.BFD_DOWN, session.name, text, session.reason, session.for_seconds
+            )
+    if snapshot.cluster:
+        yield from _of_cluster(snapshot.cluster)
+    daemon = snapshot.daemon
+    if daemon.reload_result not in {"", "applied"}:
+        text = f"the last reload, {format_age(daemon.reload_age)} ago, has failed"
+        yield ProblemEntry(Kind.RELOAD_FAILED, "", text, daemon.last_reload)
+    if snapshot.web_problem:
+        yield ProblemEntry(Kind.WEB_FAILS, "", f"web_listen: {snapshot.web_problem}")
+    if daemon.snmp_problem:
+        yield ProblemEntry(Kind.SNMP_FAILS, "", f"SNMP: {daemon.snmp_problem}")
+
+
+def _of_processes(snapshot: Snapshot) -> Iterator[ProblemEntry]:
+    for problem in snapshot.problems:
+        yield ProblemEntry(Kind.PROCESS_SILENT, problem.role, problem.message)
+    for role in snapshot.daemon.roles:
+        if role.deaths >= OFTEN:
+            text = f"the {role_title(role.name)} has died {role.deaths} times in the last"
+            yield ProblemEntry(
+                Kind.PROCESS_DIES, role.name, f"{text} {DEATH_TIMEOUT / 60:g} minutes"
+            )
+
+
+def _of_addresses(found: Misplaced) -> ProblemEntry:
+    kind = Kind.ADDRESS_MISSING if found.is_missing else Kind.ADDRESS_ON_BACKUP
+    return ProblemEntry(kind, found.names[0], found.text, affects=found.names)
+
+
+def _of_instance(instance: InstanceView) -> Iterator[ProblemEntry]:
+    name, who = instance.name, f"instance {instance.name}"
+    if instance.contention:
+        text = f"{who} has two masters"
+        yield ProblemEntry(
+            Kind.TWO_MASTERS, name, text, instance.contention, instance.contention_for
+        )
+    elif instance.claims:
+        text = f"another machine answers for an address of {who}, but sends no adverts"
+        yield ProblemEntry(Kind.ADDRESS_CLAIMED, name, text, in_words(instance.claims))
+    impairments = "; ".join(instance.impairments)
+    if instance.faults:
+        text = f"{who} is in FAULT"
+        yield ProblemEntry(
+            Kind.INSTANCE_FAULT, name, text, "; ".join(instance.faults), instance.for_seconds
+        )
+    elif instance.held and not _HEALTH_TESTS.isdisjoint(instance.fault_kinds.values()):
+        text = f"{who} is master although it is impaired"
+        yield ProblemEntry(Kind.UNHEALTHY_MASTER, name, text, impairments)
+    elif impairments:
+        yield ProblemEntry(Kind.INSTANCE_IMPAIRED, name, f"{who} is impaired", impairments)
+    elif instance.restrained and not instance.handover:
+        text = f"{who} does not take over"
+        yield ProblemEntry(Kind.TAKEOVER_HELD, name, text, instance.restrained)
+    for track in instance.tracks:
+        if track.failure and track.name in instance.lowered_by:
+            text = f"{track.name} fails, and {who} is {instance.state} with priority"
+            yield ProblemEntry(
+                Kind.TRACKER_FAILS, name, f"{text} {instance.priority}", track.failure
+            )
+
+
+def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
+    kind = Kind.FILE_UNUSABLE if refusal.of_file else Kind.KERNEL_REFUSES
+    if refusal.keyword:
+        kind = _BY_KEYWORD.get(refusal.keyword, Kind.FEATURE_FAILS)
+    affects: list[str] = []
+    if snapshot.director and refusal in snapshot.director.refusals:
+        affects += (
+            virtual.name
+            for virtual in snapshot.director.virtual_servers
+            if refusal.part in {"", virtual.pool, *virtual.addresses}
+        )
+    elif snapshot.router and not refusal.part:
+        affects += (instance.name for instance in snapshot.router.instances if instance.fault_kinds)
+    text = f"{refusal.heading} {refusal.text}"
+    subject = refusal.part or refusal.keyword
+    return ProblemEntry(kind, subject, text, remedy=refusal.hint, affects=tuple(affects))
+
+
+def _gets_clients(virtual: VirtualView, snapshot: Snapshot) -> bool:
+    """Return whether clients come to this director for *virtual*; in doubt they do."""
+    instances = snapshot.router.instances if snapshot.router else ()
+    addresses = set(virtual.addresses)
+    holders = [
+        instance
+        for instance in instances
+        if not addresses or not addresses.isdisjoint(instance.addresses)
+    ]
+    if holders:
+        return any(instance.held for instance in holders)
+    return not (virtual.announce or virtual.suspends) or virtual.devices != {}
+
+
+def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[ProblemEntry]:
+    virtuals = director.virtual_servers
+    for rule in director.blocking:
+        services = set(rule.services)
+        stopped = [virtual for virtual in virtuals if not services.isdisjoint(virtual.services)]
+        yield ProblemEntry(
+            Kind.FIREWALL,
+            rule.chain,
+            "a firewall stops clients",
+            str(rule),
+            remedy=rule.advice,
+            affects=tuple(virtual.name for virtual in stopped),
+            is_idle=not any(_gets_clients(virtual, snapshot) for virtual in stopped),
+        )
+    for virtual in virtuals:
+        name = virtual.name
+        if virtual.state != "up":
+            kind, words = _NOT_UP[virtual.state]
+            yield ProblemEntry(
+                kind,
+                name,
+                f"{name} {words}",
+                _why_not_up(virtual),
+                virtual_age(virtual),
+                is_idle=not _gets_clients(virtual, snapshot),
+            )
+        if virtual.silent and virtual.state != "down":
+            text, is_idle = (
+                f"no client of {name} gets a reply",
+                not _gets_clients(virtual, snapshot),
+            )
+            yield ProblemEntry(Kind.SERVICE_SILENT, name, text, is_idle=is_idle)
+        if virtual.flooded and (cookies := virtual.cookies):
+            cause = f"more than {cookies.above} SYNs arrive a second, so all clients get cookies"
+            text = f"{name} is in a SYN flood"
+            yield ProblemEntry(Kind.SYN_FLOOD, name, text, cause, cookies.for_seconds)
+        for cause in causes(virtual):
+            yield ProblemEntry(Kind.SERVICE_IN_DOUBT, name, f"{name}: {cause}")
+
+
+def _why_not_up(virtual: VirtualView) -> str:
+    if virtual.blocked:
+        return virtual.blocked
+    if virtual.override is not None:
+        return override_in_words(virtual.override)
+    up = sum(server.up for server in virtual.servers)
+    text = f"{up} of {count(len(virtual.servers), 'real server')} up"
+    if virtual.state == "down":
+        return f"{text}, and none has a weight" if up else text
+    return f"{text}; serving weight {virtual.live}, quorum {virtual.gain_at}"
+
+
+def _of_servers(virtuals: tuple[VirtualView, ...]) -> Iterator[ProblemEntry]:
+    failing = [
+        (virtual, server)
+        for virtual in virtuals
+        for server in virtual.servers
+        if server.suspect or not server.up
+    ]
+    # A server that fails in many services for one reason is one problem.
+    services = Counter((server.name, _why(server)) for _, server in failing)
+    for virtual, server in sorted(failing, key=lambda pair: pair[1].for_seconds):
+        if not (number := services.pop((server.name, _why(server)), 0)):
+            continue
+        name, where = server.name, virtual.name + (f" and {number - 1} more" if number > 1 else "")
+        if server.up and (view := server.redispatch):
+            text = f"{name} is a suspect in {where}"
+            yield ProblemEntry(Kind.SERVER_SUSPECT, name, text, view.failure, view.for_seconds)
+        else:
+            remedy = next((check.remedy for check in server.failing if check.remedy), "")
+            text = f"{name} is down in {where}"
+            yield ProblemEntry(
+                Kind.SERVER_DOWN, name, text, _why(server), server.for_seconds, remedy
+            )
+
+
+def _why(server: ServerView) -> str:
+    if server.refused:
+        return f"the kernel refuses: {server.refused}"
+    return "; ".join(
+        f"{check.name} fails: {check.cause or check.reason or 'no result'}"
+        for check in server.failing
+    )
+
+
+def _of_ipvs_process(director: IpvsProcessView) -> Iterator[ProblemEntry]:
+    if director.checks_late:
+        text = f"checks start {format_age(director.checks_late)} late, because there are too many"
+        yield ProblemEntry(Kind.CHECKS_LATE, "", text, remedy=ChecksLate.CURE)
+    for pool in director.pools:
+        if pool.state != "roomy":
+            yield ProblemEntry(
+                Kind.PORTS_RUN_OUT,
+                pool.name,
+                f"local addresses {pool.name} are {pool.state} toward {pool.place}",
+                f"{pool.used} of {pool.capacity} ports are in use",
+                affects=tuple(
+                    virtual.name
+                    for virtual in director.virtual_servers
+                    if virtual.pool == pool.name
+                ),
+            )
+    entries, limit = director.conntrack_entries, director.conntrack_limit
+    if entries and limit and entries > NEARLY_FULL * limit:
+        yield ProblemEntry(
+            Kind.CONNTRACK_FULL, "", f"the conntrack table has {entries} of {limit} entries"
+        )
+    if director.state_sync is not None and director.state_sync.keeps is False:
+        cause = "; ".join(director.state_sync.doubts)
+        yield ProblemEntry(Kind.SYNC_CUTS, "", "a fail-over would cut connections", cause)
+
+
+def _of_cluster(cluster: ClusterSummary) -> Iterator[ProblemEntry]:
+    for name, answers in cluster.answers.items():
+        if not answers:
+            yield ProblemEntry(Kind.PEER_SILENT, name, f"no answer from {name}")
+    for difference in cluster.differences:
+        yield ProblemEntry(Kind.NODES_DIFFER, difference.names, describe(difference))
