@@ -3,6 +3,9 @@
  * The real server's side of TOA. A director with FULLNAT sends the client's address as a TCP option.
  * `remember` reads it from the packet that completes a handshake, and the two getpeername programs
  * return it to the application, also from accept().
+ *
+ * That packet may have no room for the option: with TCP_DEFER_ACCEPT it is the client's first data. So
+ * listening sockets save the SYN, which has the option too.
  */
 #include <stdbool.h>
 #include <linux/bpf.h>
@@ -11,7 +14,10 @@
 #include "toa.h"
 
 #define AF_INET 2
+#define SOL_TCP 6
+#define TCP_SAVE_SYN 27
 #define INDEX_MASK 63
+#define PADDED (INDEX_MASK + 1 + TOA_LENGTH6)
 
 /* The verifier accepts only constant offsets into the context: keep clang from merging two loads. */
 #define FIELD(context, name)                   \
@@ -56,19 +62,10 @@ enum counter { READ, MISSING, UNTRUSTED, MALFORMED, COUNTERS };
  * Return READ and the client, or why there is none. It must stop where the kernel and nftables stop:
  * nftables on the director removes forged options, but only those that it finds.
  */
-static __always_inline enum counter parse(struct bpf_sock_ops *ops, struct client *client)
+static __always_inline enum counter parse(__u8 *options, __u32 size, struct client *client)
 {
-	__u8 *header = ops->skb_data, *end = ops->skb_data_end;
-	/* A masked index stays within this, so the verifier need not follow every sequence of options. */
-	__u8 options[INDEX_MASK + 1 + TOA_LENGTH6] = {};
-	__u32 at = 0, size = 0;
+	__u32 at = 0;
 
-	for (int word = 0; word < TCP_OPTIONS; word += 4) {
-		if (header + TCP_HEADER + word + 4 > end)
-			break;
-		__builtin_memcpy(options + word, header + TCP_HEADER + word, 4);
-		size = word + 4;
-	}
 	for (int step = 0; step < TCP_OPTIONS; step++) {
 		asm volatile("" : "+r"(at));
 		at &= INDEX_MASK;
@@ -103,12 +100,41 @@ static __always_inline enum counter parse(struct bpf_sock_ops *ops, struct clien
 	return MISSING;
 }
 
+static __always_inline enum counter from_packet(struct bpf_sock_ops *ops, struct client *client)
+{
+	__u8 *header = ops->skb_data, *end = ops->skb_data_end;
+	/* A masked index stays within this, so the verifier need not follow every sequence of options. */
+	__u8 options[PADDED] = {};
+	__u32 size = 0;
+
+	for (int word = 0; word < TCP_OPTIONS; word += 4) {
+		if (header + TCP_HEADER + word + 4 > end)
+			break;
+		__builtin_memcpy(options + word, header + TCP_HEADER + word, 4);
+		size = word + 4;
+	}
+	return parse(options, size, client);
+}
+
+static __always_inline enum counter from_syn(struct bpf_sock_ops *ops, struct client *client)
+{
+	__u8 header[TCP_HEADER + PADDED] = {};
+	long size = bpf_getsockopt(ops, SOL_TCP, TCP_BPF_SYN, header, TCP_HEADER + TCP_OPTIONS);
+
+	return size > TCP_HEADER ? parse(header + TCP_HEADER, size - TCP_HEADER, client) : MISSING;
+}
+
 SEC("sockops")
 int remember(struct bpf_sock_ops *ops)
 {
 	struct prefix peer = {.length = 128};
 	struct client client = {};
 
+	if (ops->op == BPF_SOCK_OPS_TCP_LISTEN_CB) {
+		int on = 1;
+
+		bpf_setsockopt(ops, SOL_TCP, TCP_SAVE_SYN, &on, sizeof(on));
+	}
 	if (ops->op != BPF_SOCK_OPS_PASSIVE_ESTABLISHED_CB)
 		return 1;
 	if (ops->family == AF_INET) {
@@ -119,12 +145,14 @@ int remember(struct bpf_sock_ops *ops)
 		peer.address.word[2] = FIELD(ops, remote_ip6[2]);
 		peer.address.word[3] = FIELD(ops, remote_ip6[3]);
 	}
-	enum counter result = parse(ops, &client);
+	enum counter result = from_packet(ops, &client);
 	if (!bpf_map_lookup_elem(&trusted, &peer)) {
 		if (result != MISSING)
 			count(UNTRUSTED);
 		return 1;
 	}
+	if (result == MISSING)
+		result = from_syn(ops, &client);
 	count(result);
 	struct bpf_sock *socket = ops->sk;
 	if (result == READ && socket)

@@ -14,10 +14,11 @@ from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf import toa_server
+from lvskeeper.kernel.bpf.deferring_listeners import deferring_listeners
 
 _EPILOG: Final = (
     "Run it on the real servers, not on the director. Applications see the client from the next "
-    "connection on, without a restart; ss, tcpdump and firewalls still see the director. A reboot "
+    "connection on, without a restart unless `status` asks for one; ss, tcpdump and firewalls still see the director. A reboot "
     "ends it; the package lvskeeper-toa has a service that enables it at each boot. Exit "
     "status of status: 0 enabled, 1 not enabled."
 )
@@ -89,8 +90,10 @@ def main() -> int:
 
 
 def _show(state: toa_server.ServerState | None, output: str) -> int:
+    listeners = deferring_listeners() if state else []
     if output == "json":
-        print(json.dumps({"enabled": state is not None} | (asdict(state) if state else {})))
+        more = asdict(state) | {"needs_restart": listeners} if state else {}
+        print(json.dumps({"enabled": state is not None} | more))
     elif state is None:
         print("TOA is not enabled")
     else:
@@ -98,6 +101,8 @@ def _show(state: toa_server.ServerState | None, output: str) -> int:
         print("handshakes:")
         for name, value in state.counters.items():
             print(f"  {value:>12} {_MEANINGS[name]}")
+        for listener in listeners:
+            print(f"restart {listener}: it uses TCP_DEFER_ACCEPT, and sees the LIP for some clients")
     return ExitStatus.OK if state else ExitStatus.ATTENTION
 
 

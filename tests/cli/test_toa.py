@@ -56,7 +56,9 @@ def test_enable_status_and_disable(toa, room):
     status, text, _ = toa("status")
     assert status == 0
     assert text.startswith("trusted directors: 10.0.0.10/32, fd00::/64\nhandshakes:\n")
-    assert json.loads(toa("status", "-o", "json")[1]) == {
+    shown = json.loads(toa("status", "-o", "json")[1])
+    assert isinstance(shown.pop("needs_restart"), list)
+    assert shown == {
         "enabled": True,
         "trusted": ["10.0.0.10/32", "fd00::/64"],
         "counters": {"read": 0, "missing": 0, "untrusted": 0, "malformed": 0},

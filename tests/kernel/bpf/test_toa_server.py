@@ -1,11 +1,15 @@
 """The real server's programs, against handshakes that the test writes packet by packet."""
 
 import contextlib
+import socket
+import sys
 from ipaddress import ip_network
+from socket import AF_INET6
 
 import pytest
 from support.kernel.toa import NEEDS_PROGRAMS, place
-from support.networks.fullnat_net import DIRECTOR, PORT, SERVER, SERVER4, SERVER6, Network, run
+from support.networks.fullnat_net import DIRECTOR, PORT, SERVER, SERVER4, SERVER6, Network, namespace, run
+from support.waiting import LIMIT
 from support.traffic.handshake import FORK, USUAL, Handshake, mac_address, toa
 
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -14,6 +18,8 @@ from lvskeeper.kernel.bpf.toa_server import disable, enable, status
 pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
 
 LIP4, OTHER4, LIP6 = "10.0.0.99", "10.0.0.98", "fd00::99"
+OTHER_PORT = 8443
+LIST = "from lvskeeper.kernel.bpf.deferring_listeners import *; print(deferring_listeners())"
 
 
 @pytest.fixture(scope="module")
@@ -44,8 +50,8 @@ def handshake(network):
     mac = mac_address(network.name(SERVER), "eth0")
     with contextlib.ExitStack() as stack:
 
-        def start(source):
-            target = (SERVER6 if ":" in source else SERVER4, PORT)
+        def start(source, port=PORT):
+            target = (SERVER6 if ":" in source else SERVER4, port)
             made = Handshake((network.name(DIRECTOR), "back"), mac, source, target)
             return stack.enter_context(contextlib.closing(made))
 
@@ -87,6 +93,35 @@ def test_other_options_leave_the_address_and_are_counted(handshake, enabled, lip
 
     after = status(enabled.pins).counters
     assert {name for name in after if after[name] != before[name]} == {counter}
+
+
+@pytest.mark.parametrize(("lip", "client"), [(LIP4, "203.0.113.7"), (LIP6, "2001:db8::7")])
+def test_a_deferring_listener_gets_the_client_from_the_syn_after_a_restart(
+    network, handshake, room, lip, client
+):
+    def listen():
+        with room.joined(), namespace(network.name(SERVER)):
+            made = socket.create_server(("::", OTHER_PORT), family=AF_INET6, dualstack_ipv6=True)
+        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 30)
+        made.settimeout(LIMIT)
+        return made
+
+    def seen_by(listener):
+        connection = handshake(lip, OTHER_PORT)
+        connection.open(toa(client, 1), syn_options=toa(client, 1))
+        connection.send("PA", data=b"no room for the option")
+        accepted, (address, *_) = listener.accept()
+        accepted.close()
+        status = run(f"ip netns exec {network.name(SERVER)} {sys.executable} -c '{LIST}'")
+        return address.removeprefix("::ffff:"), f"on port {OTHER_PORT}" in status
+
+    with contextlib.ExitStack() as stack:
+        with listen() as older:
+            enable([ip_network(lip)], room.cgroup, room.pins)
+            stack.callback(disable, room.pins)
+            assert seen_by(older) == (lip, True)
+        with listen() as newer:
+            assert seen_by(newer) == (client, False)
 
 
 def test_enable_again_changes_the_trust_and_keeps_counters(handshake, enabled):
