@@ -76,25 +76,25 @@ _RPM_NAMES: Final = {"conntrackd": "conntrack-tools", "systemd-timesyncd": "chro
 
 
 def version(needs: Needs, release: str = platform.release()) -> Iterator[Finding]:
-    """Yield the needed features that this kernel does not have."""
+    """Yield the needed features that this kernel does not have, or may not have."""
     newer = [
         feature
         for feature in linux_versions.FEATURES
-        if feature.is_newer_than(release) and feature.is_used(needs)
+        if feature.is_newer_than(release) and feature.is_used(needs) and not feature.is_tried
     ]
     provable = any(feature.proof for feature in newer)
     can_try = provable and find_program("nft") and "NET_ADMIN" in effective()
-    refused = _refused() if can_try else None
-    lacking = [
-        f"{feature.name} (Linux {feature.since})"
-        for feature in newer
-        if refused is None or not feature.proof or refused[feature.proof]
-    ]
-    if lacking:
-        untested = "; if the nft check below is ok, this kernel has the feature"
-        hint = f"(boot a newer kernel{untested if provable and refused is None else ''})"
-        yield warning("kernel", f"{release} is too old for {', '.join(lacking)}", hint)
-    else:
+    refused = _refused(owned=True) if can_try else {}
+    for verb, features in (
+        ("is", [feature for feature in newer if refused.get(feature.proof)]),
+        ("may be", [feature for feature in newer if feature.proof not in refused]),
+    ):
+        if names := ", ".join(f"{feature.name} (Linux {feature.since})" for feature in features):
+            more = "" if verb == "is" else ", unless your distribution has added the feature"
+            yield warning(
+                "kernel", f"{release} {verb} too old for {names}", f"(boot a newer kernel{more})"
+            )
+    if all(refused.get(feature.proof) == "" for feature in newer):
         yield ok("kernel", release)
 
 
@@ -372,15 +372,16 @@ def _unsynchronized() -> bool:
     return bool(status & _STA_UNSYNC)
 
 
-def _refused() -> dict[str, str]:
+def _refused(*, owned: bool = False) -> dict[str, str]:
     """Return for each feature why the kernel refuses it; an empty text if it does not."""
     nft = Nft(None)
+    parts = {
+        name: f"chain c {{\n type {kind} hook {hook} priority 0;\n {rule}\n}}"
+        for name, (kind, hook, rule, _) in FEATURES.items()
+    } | ({linux_versions.OWNED: "flags owner"} if owned else {})
 
-    async def try_rule(kind: str, hook: str, rule: str) -> str:
-        table = (
-            "table inet lvskeeper_doctor {\n chain c {\n"
-            f"  type {kind} hook {hook} priority 0;\n  {rule}\n }}\n}}\n"
-        )
+    async def try_part(part: str) -> str:
+        table = f"table inet lvskeeper_doctor {{\n{part}\n}}\n"
         try:
             await nft.check(table)
         except OperatorError as error:
@@ -388,7 +389,7 @@ def _refused() -> dict[str, str]:
         return ""
 
     async def try_all() -> dict[str, str]:
-        return {name: await try_rule(*chain) for name, (*chain, _) in FEATURES.items()}
+        return {name: await try_part(part) for name, part in parts.items()}
 
     try:
         return asyncio.run(try_all())

@@ -10,6 +10,8 @@ from lvskeeper.doctor.findings import Needs
 
 UsageTest: TypeAlias = Callable[[Needs], object]
 
+OWNED: Final = "owned tables"
+
 
 class Feature(NamedTuple):
     """A row of the table."""
@@ -19,6 +21,8 @@ class Feature(NamedTuple):
     is_used: UsageTest
     proof: str = ""
     """The nft feature that ``doctor`` tests, because a distribution may have backported it."""
+    is_tried: bool = False
+    """Whether another check of ``doctor`` tries it and reports the result, whatever the version."""
 
     def is_newer_than(self, release: str) -> bool:
         """Return whether it came after the version in *release*, the output of ``uname -r``."""
@@ -62,7 +66,7 @@ FEATURES: Final = (
         "2.6.32",
         lambda needs: needs.native,
     ),
-    Feature("`lb_algo mh`", "4.18", lambda needs: "mh" in needs.schedulers),
+    Feature("`lb_algo mh`", "4.18", lambda needs: "mh" in needs.schedulers, is_tried=True),
     Feature(
         "FULLNAT on a stock kernel",
         "5.2",
@@ -71,7 +75,7 @@ FEATURES: Final = (
     ),
     Feature("TUN by GUE", "5.2", _tunnel(TunnelType.GUE)),
     Feature(
-        "`check_vip`", "5.2", _server(lambda server: any(check.way for check in server.checks))
+        "`check_vip`", "5.2", _server(lambda server: any(check.way for check in server.checks)), is_tried=True
     ),
     Feature("TUN by GRE", "5.3", _tunnel(TunnelType.GRE)),
     Feature(
@@ -82,31 +86,33 @@ FEATURES: Final = (
     ),
     Feature("access lists and limits per client", "5.4", _service(lambda virtual: virtual.access)),
     Feature(
-        "FULLNAT connections that outlive `nft flush ruleset`", "5.12", lambda needs: needs.fullnat
+        "FULLNAT connections that outlive `nft flush ruleset`", "5.12", lambda needs: needs.fullnat, OWNED
     ),
     Feature(
-        "`on_server_down reset`", "5.12", _server(lambda server: server.reset_after is not None)
+        "`on_server_down reset`", "5.12", _server(lambda server: server.reset_after is not None), OWNED
     ),
     Feature(
         "probing a real server as soon as it refuses a client",
         "5.12",
         _server(lambda server: server.checks and server.forward in {Forward.NAT, Forward.FULLNAT}),
+        OWNED,
     ),
-    Feature("`redispatch`", "5.12", _service(lambda virtual: virtual.redispatch)),
+    Feature("`redispatch`", "5.12", _service(lambda virtual: virtual.redispatch), OWNED),
     Feature(
         "SYN cookies for SSH, SMTP and FTP without a delay of 1 s",
         "5.18",
         lambda needs: needs.cookies,
         "reset tcp option",
     ),
-    Feature("SYN cookies in XDP", "6.0", _has_xdp),
+    Feature("SYN cookies in XDP", "6.0", _has_xdp, is_tried=True),
     Feature(
         "`toa`: real servers see the client's address behind FULLNAT",
         "6.1",
         lambda needs: needs.toa,
+        is_tried=True,
     ),
-    Feature("`proxy_protocol`", "6.1", _server(lambda server: server.proxy_protocol)),
-    Feature("`fast_path`", "6.1", _service(lambda virtual: virtual.fast_path)),
+    Feature("`proxy_protocol`", "6.1", _server(lambda server: server.proxy_protocol), is_tried=True),
+    Feature("`fast_path`", "6.1", _service(lambda virtual: virtual.fast_path), is_tried=True),
 )
 _HEAD: Final = "| feature | since Linux |\n| --- | --- |\n"
 

@@ -361,7 +361,7 @@ def test_an_old_kernel_may_have_newer_features(
     assert found.text.endswith(f"too old for SYN cookies on a stock kernel (Linux 5.3), {kept}")
 
 
-def test_each_feature_of_a_file_is_compared_with_the_kernel() -> None:
+def test_each_feature_of_a_file_is_tried_or_compared_with_the_kernel(here, monkeypatch):
     text = f"$FOLDER=/etc\n{(ROOT / 'tests/chaos/pair.conf').read_text()}"
     text = re.sub(r"(?m)^@lb2.*|^@lb1|^ +deny.*", "", text).replace("lb_algo rr", "lb_algo mh")
     for port, kind in enumerate(("gue port 6080", "gre"), 1):
@@ -373,9 +373,16 @@ def test_each_feature_of_a_file_is_compared_with_the_kernel() -> None:
     needs = needs_of(compile_director(loaded.config), None)
     unused = [one.name for one in linux_versions.FEATURES if not one.is_used(needs)]
     assert unused == ["FULLNAT and SYN cookies on kernels patched for FULLNAT"]
-    (found,) = doctor_kernel.version(needs, "4.19.0-27-amd64")
-    assert "`on_server_down reset` (Linux 5.12)" in found.text
-    assert "`lb_algo mh`" not in found.text
+    # This kernel has all features, as if its distribution had added them.
+    assert only(ask(here, lambda: doctor_kernel.version(needs, "5.4.0"))).verdict is Grade.OK
+    found = only(ask(here, lambda: doctor_kernel.version(needs, "4.19.0")))
+    assert found.text == (
+        "4.19.0 may be too old for TUN by GUE (Linux 5.2), TUN by GRE (Linux 5.3), "
+        "access lists and limits per client (Linux 5.4)"
+    )
+    monkeypatch.setitem(doctor_kernel.FEATURES, "reset tcp option", ("filter", "input", "x", ""))
+    found = only(ask(here, lambda: doctor_kernel.version(needs, "5.4.0")))
+    assert found.text.startswith("5.4.0 is too old for SYN cookies for SSH")
 
 
 def test_nft_is_asked_for_what_the_rulesets_need(here: Namespace) -> None:
