@@ -5,6 +5,7 @@ more rights than a container on a build machine has; process 1 of a process name
 that is a test of its own.
 """
 
+import contextlib
 import json
 import os
 import re
@@ -19,6 +20,11 @@ from typing import Final
 
 import pytest
 from support.package.debian_box import ROOT, base, host_release
+from support.package.conf_sites import SITES
+from support.package.debian_disk import disk_with
+from support.package.debian_vm import TEST_SECONDS
+from support.package.installed_director import installed_director, who
+from support.pair.joined_pair import FIRST_CONFIGURATION, SERVERS, VIP
 from support.package.machine_queries import CONFIG, build_version
 from support.waiting import wait_until
 
@@ -28,7 +34,8 @@ from lvskeeper.lab.netns import Namespace, delete, laboratory_prefix, run_ip
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
 
 CONTAINERFILE: Final = ROOT / "packaging/Containerfile"
-CAPABILITIES: Final = re.findall(r"--cap-add (\w+)", CONTAINERFILE.read_text().split("FROM")[0])
+UNIT: Final = ROOT / "packaging/lvskeeper-container.service"
+CAPABILITIES: Final = re.findall(r"--cap-add (\w+)", UNIT.read_text())
 """What its documentation says that it needs."""
 BITS: Final = {"NET_ADMIN": 12, "NET_RAW": 13}
 """Of linux/capability.h."""
@@ -237,3 +244,32 @@ def test_as_process_1_it_receives_the_signal_as_well(image: Image, site: Site) -
     os.kill(int(child), signal.SIGTERM)
     assert process.wait(30) == 0
     ended_in_order(site)
+
+
+@pytest.mark.timeout(TEST_SECONDS)
+def test_under_its_unit_it_serves_after_a_reboot_with_its_drain(image, package, release, tmp_path):
+    archive = tmp_path / "image.tar"
+    image.buildah("push", "--quiet", "lvskeeper", f"docker-archive:{archive}:localhost/lvskeeper")
+    script = "apt-get purge -y lvskeeper; apt-get install -y --no-install-recommends podman crun"
+    drained, other = SERVERS.values()
+    service = f"tcp {VIP} 80"
+    with installed_director(disk_with(package, release, script), SITES["first"]) as network:
+        vm = network.vm
+        vm.copy(archive, "/root")
+        vm.copy(UNIT, "/etc/systemd/system")
+        vm.write({"/etc/lvskeeper/lvskeeper.conf": FIRST_CONFIGURATION})
+        vm.run(f"podman load -qi /root/image.tar; systemctl enable --now {UNIT.name}")
+        network.serves()
+        vm.run(f"podman exec lvskeeper lvskeeper drain {drained}; systemctl reload {UNIT.name}")
+        vm.run("podman exec lvskeeper sh -c 'pgrep -x systemd && type curl ping killall'")
+
+        vm.reboot()
+        network.serves()
+        with contextlib.ExitStack() as stack:  # open connections make wlc use every server
+            seen = {who(stack.enter_context(network.connect(service)))["server"] for _ in range(6)}
+        assert seen == {other}
+
+        folder = f"/run/systemd/system/{UNIT.name}.d"
+        vm.write({f"{folder}/stay.conf": "[Service]\nRestart=no\n"})
+        vm.run("systemctl daemon-reload; podman kill lvskeeper")
+        network.wait(lambda: f" {VIP}/" not in vm.run("ip address"), "the address stays")
