@@ -76,10 +76,10 @@ fuzz: ready-test ## a million inputs for the configuration language (half an hou
 lock: ## pin the newest Python packages for lint, tests and builds
 	@packaging/lock.sh
 
-package: ready-build ## build the wheel and the Debian package into dist/
-	@packaging/deb.sh
+package: ready-build ## build the packages of this system into dist/: .deb or rpm
+	@if command -v apt-get >/dev/null; then packaging/deb.sh; else packaging/rpm.sh; fi
 
-bundle: ready-build ## build dist/lvskeeper-VERSION-x86_64.tar.gz, which brings its own Python, for old systems
+bundle: ready-build ## build dist/lvskeeper-VERSION-x86_64.tar.gz, which brings its own Python, for any x86-64 Linux
 	@packaging/bundle.sh
 
 package-test: ready-package ## install each package in a clean machine, serve clients, upgrade, remove (1 to 2 hours)

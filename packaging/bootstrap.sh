@@ -9,7 +9,6 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 purpose=${1:?build, demo, quick, test, integration, servers or package}
-python=/usr/bin/python3
 PATH=$PATH:/usr/sbin:/sbin
 
 say() { echo "bootstrap: $*"; }
@@ -95,7 +94,8 @@ debian_packages() {
 
 # Other systems: we do not know their packages, so we say what is missing and let a person decide.
 other_system() {
-    local tool missing=() tools=("$python")
+    local tool missing=() tools=(git)
+    [ "$purpose" = build ] && tools+=(clang)
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
     case $purpose in
         quick | test) tools+=(haproxy nginx openssl snmpd snmpget) ;;
@@ -107,8 +107,11 @@ other_system() {
     for tool in "${tools[@]}"; do
         command -v "$tool" >/dev/null || missing+=("$tool")
     done
-    [ "${#missing[@]}" = 0 ] || fail "not on this system: ${missing[*]}" \
-        "install them with your package manager; on Debian 12 or newer it happens by itself"
+    local hint="install them with your package manager; on Debian 12 or newer it happens by itself"
+    if [ "$purpose" = build ] && command -v dnf >/dev/null; then
+        hint="dnf --enablerepo=crb install git clang libbpf-devel rpm-build; Fedora has no crb"
+    fi
+    [ "${#missing[@]}" = 0 ] || fail "not on this system: ${missing[*]}" "$hint"
 }
 
 vm_kernel() {
@@ -128,11 +131,11 @@ virtual_environment() {
     local extra=lab stamp constraints=packaging/constraints.txt
     [ "$purpose" = demo ] || extra=dev
     stamp=.venv/.lvskeeper-$extra
-    "$python" -c 'import sys; sys.exit(sys.version_info < (3, 11))' ||
-        fail "$("$python" --version) is too old" "lvskeeper needs Python 3.11, as in Debian 12"
     # A moved or copied checkout brings an environment that names its old place
     if ! [ "$(.venv/bin/python -c 'import sys; print(sys.prefix)' 2>/dev/null)" = "$PWD/.venv" ]; then
-        say "making the virtual environment .venv"
+        "$python" -c 'import ensurepip' 2>/dev/null ||
+            fail "$python cannot make a virtual environment" "apt install ${python##*/}-venv"
+        say "making the virtual environment .venv with $python"
         "$python" -m venv --clear .venv
     fi
     [ "$purpose" = build ] && return # packaging/stage.sh makes the environment of the package
@@ -154,6 +157,7 @@ if command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; then
 else
     other_system
 fi
+python=$(packaging/python.sh)
 bpf_programs
 virtual_environment
 wait

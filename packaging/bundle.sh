@@ -1,7 +1,7 @@
 #!/bin/bash
 # Builds dist/lvskeeper-VERSION-x86_64.tar.gz: /opt/lvskeeper with its own Python and C library, for
-# systems that are too old for Python 3.11. `bundle.sh tree` only makes the files, in
-# .cache/bundle/root. Needs micromamba and a .venv, but no root.
+# any Linux. `bundle.sh tree` only makes the files, in .cache/bundle/root. Needs micromamba, libbpf
+# and a .venv, but no root.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 home=/opt/lvskeeper
@@ -25,6 +25,10 @@ if [ ! -e "$base/done" ]; then
         --override-channels --channel conda-forge python=3.11 pcre2 patchelf sysroot_linux-64=2.17
     touch "$base/done"
 fi
+
+libbpf=$(PATH=$PATH:/sbin ldconfig -p | awk '$1 == "libbpf.so.1" && /x86-64/ { print $NF; exit }')
+[ -n "$libbpf" ] || fail "libbpf.so.1 is not installed" "install libbpf-dev (libbpf-devel with rpm)"
+packaging/bpf.sh
 
 rm -rf "$root" "$cache/wheel"
 mkdir -p "$tree/bin" "$tree/lib" dist
@@ -55,23 +59,39 @@ for _ in 1 2 3; do
             cp -L "$base/lib/$library" "$tree/lib/"
     done
 done
+
+# libbpf needs this machine's C library, which refuses an old kernel. So there is a second Python.
+cp "$tree/bin/python3.11" "$tree/bin/python3"
+mkdir "$tree/lib64-bpf"
+for library in "$libbpf" "${libbpf%/*}"/lib{m.so.6,pthread.so.0,dl.so.2,rt.so.1,util.so.1,resolv.so.2} \
+    $(ldd "$libbpf" | grep -o '/[^ ]*'); do
+    [ -e "$tree/lib/${library##*/}" ] || cp -L "$library" "$tree/lib64-bpf/"
+done
 cat >"$tree/bin/lvskeeper" <<END
 #!$home/bin/python3.11 -I
-import sys
+import os, sys
+if sys.executable.endswith("3.11") and int(os.uname().release.partition(".")[0]) >= 4:
+    os.execv("$home/bin/python3", ["$home/bin/python3", "-I", *sys.argv])
 from lvskeeper.cli.entry import main
 sys.exit(main())
 END
 chmod 755 "$tree/bin/lvskeeper"
 
-# First it runs here, then there
+# First they run here, then there
 move_to() {
-    "$base/bin/patchelf" --set-interpreter "$1/lib64/ld-linux-x86-64.so.2" --force-rpath \
-        --set-rpath "$1/lib:$1/lib64" "$tree/bin/python3.11"
+    local pair
+    for pair in python3.11:lib64 python3:lib64-bpf; do
+        "$base/bin/patchelf" --set-interpreter "$1/${pair#*:}/ld-linux-x86-64.so.2" --force-rpath \
+            --set-rpath "$1/lib:$1/${pair#*:}" "$tree/bin/${pair%:*}"
+    done
 }
 move_to "$tree"
 "$tree/bin/python3.11" -I -B -m compileall -q -s "$root" "$tree/lib"
-"$tree/bin/python3.11" -I -c \
-    'import lvskeeper.daemon.director.role, lvskeeper.daemon.router.role, lvskeeper.cli.top_app'
+for python in python3.11 python3; do
+    "$tree/bin/$python" -I -c \
+        'import lvskeeper.daemon.director.role, lvskeeper.daemon.router.role, lvskeeper.cli.top_app'
+done
+"$tree/bin/python3" -I -c 'import ctypes; ctypes.CDLL("libbpf.so.1")'
 move_to $home
 [ "${1:-}" != tree ] || exit 0
 

@@ -2,7 +2,7 @@
 # Builds the wheel and the Debian packages into dist/: deb.sh [WHEEL]. Needs dpkg-deb and a .venv.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-python=$(realpath "${PYTHON:-/usr/bin/python3}")
+python=$(packaging/python.sh)
 mkdir -p dist
 packaging/toa-deb.sh dist
 wheel=${1:-}
@@ -19,17 +19,13 @@ packaging/keepalived-deb.sh dist "$version"
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 packaging/stage.sh "$stage" "$wheel"
-# The program of lvskeeper-keepalived is here, so that it always fits this Python.
-bin=/usr/lib/lvskeeper/bin
-rm "$stage$bin/keepalived"
-packaging/keepalived/launcher.sh "$stage$bin/keepalived" "$python" $bin/python3
 
 chmod 644 "$stage/etc/lvskeeper/lvskeeper.conf" # postinst closes it, when its group exists
 packaging/build-deb.sh "$stage" packaging/debian dist <<END
 Package: lvskeeper
 Version: $version
 Architecture: $(dpkg --print-architecture)
-Depends: python3, ${python##*/}, lib${python##*/}, libc6, iproute2, kmod, netbase, nftables, libbpf1, libpcre2-8-0, systemd | systemd-standalone-sysusers
+Depends: ${python##*/}, lib${python##*/}, libc6, iproute2, kmod, netbase, nftables, libbpf1, libpcre2-8-0, systemd | systemd-standalone-sysusers
 Recommends: ipvsadm, libnftables1, openssl
 Suggests: conntrackd, keepalived
 Description: high availability for Linux Virtual Server

@@ -7,7 +7,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 pip=("$work/venv/bin/python" -m pip --disable-pip-version-check --quiet)
 
-/usr/bin/python3 -m venv "$work/venv"
+"$(packaging/python.sh)" -m venv "$work/venv"
 "${pip[@]}" install --upgrade pip
 # hatchling and editables build the package itself
 "${pip[@]}" install ".[dev]" hatchling editables

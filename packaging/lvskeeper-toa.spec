@@ -1,14 +1,18 @@
-# The package for real servers, on systems with rpm; build it from a clone:
-#   rpmbuild -bb --define "_sourcedir $PWD" packaging/lvskeeper-toa.spec
+# The package for real servers, on systems with rpm. `make package` builds it.
 # The tree is that of the Debian package (packaging/toa-stage.sh).
+%global interpreter %(%{_sourcedir}/packaging/toa-python.sh)
 %global __os_install_post %{nil}
 Name: lvskeeper-toa
-Version: %(/usr/bin/python3 %{_sourcedir}/packaging/version.py)
-Release: 1
+Version: %(%{interpreter} %{_sourcedir}/packaging/version.py)
+Release: 1%{?dist}
 Summary: Client addresses for real servers behind FULLNAT
 License: Apache-2.0
 BuildArch: noarch
-Requires: libbpf, python3 >= 3.11
+BuildRequires: %{interpreter}, clang, git-core, libbpf-devel
+Requires: %{interpreter}, (libbpf.so.1()(64bit) or libbpf.so.1)
+%if "%{interpreter}" == "/usr/bin/python3"
+Requires: python3 >= 3.11
+%endif
 
 %description
 A director with FULLNAT hides the clients' addresses from its real servers, and

@@ -1,17 +1,21 @@
-# For systems with rpm; build it on the release that it is for, from a clone with a .venv:
-#   rpmbuild -bb --define "_sourcedir $PWD" packaging/lvskeeper.spec
+# For systems with rpm. `make package` builds it, on the release that it is for.
 # The tree is that of the Debian package (packaging/stage.sh).
+%global interpreter %(%{_sourcedir}/packaging/python.sh)
+%global libpython %(%{interpreter} -c 'import sysconfig; print(sysconfig.get_config_var("INSTSONAME"))')
+%global step /usr/lib/lvskeeper/bin/package-step
+%global drop_in /usr/lib/systemd/system/keepalived.service.d/lvskeeper.conf
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
 %global __requires_exclude_from ^/usr/lib/lvskeeper/.*$
 %global __provides_exclude_from ^/usr/lib/lvskeeper/.*$
 Name: lvskeeper
-Version: %(/usr/bin/python3 %{_sourcedir}/packaging/version.py)
-Release: 1
+Version: %(%{interpreter} %{_sourcedir}/packaging/version.py)
+Release: 1%{?dist}
 Summary: High availability for Linux Virtual Server
 License: Apache-2.0
-Requires: python(abi) = %(/usr/bin/python3 -c 'import sys; print(*sys.version_info[:2], sep=".")'), iproute, kmod, nftables, pcre2, systemd
+BuildRequires: %{interpreter}, clang, git-core, libbpf-devel
+Requires: %{interpreter}, %{libpython}()(%{__isa_bits}bit), iproute, kmod, nftables, pcre2, systemd
 Requires(pre): systemd
 Recommends: conntrack-tools, ipvsadm, libbpf, logrotate, openssl
 
@@ -20,7 +24,20 @@ A daemon in the style of keepalived: it reads keepalived.conf, checks the real
 servers, keeps the kernel's IPVS tables as they ought to be, and moves virtual
 addresses with VRRP. FULLNAT and SYNPROXY work on stock kernels.
 
+%package keepalived
+Summary: Run lvskeeper in the place of keepalived
+BuildArch: noarch
+Requires: lvskeeper >= %{version}, keepalived
+Requires(pre): lvskeeper >= %{version}, keepalived
+Requires(postun): lvskeeper, keepalived
+
+%description keepalived
+Replaces the program /usr/sbin/keepalived. Its unit, its files and the tools
+that manage it stay as they are. Removing this package brings keepalived back.
+The IPVS table and its connections stay both times.
+
 %install
+install -D -m 644 %{_sourcedir}/packaging/keepalived/unit.conf %{buildroot}%{drop_in}
 ZSH_FUNCTIONS=/usr/share/zsh/site-functions %{_sourcedir}/packaging/stage.sh %{buildroot}
 install -d %{buildroot}/run/lvskeeper %{buildroot}/var/lib/lvskeeper %{buildroot}/var/log/lvskeeper
 
@@ -54,11 +71,16 @@ fi
 %posttrans
 /usr/lib/lvskeeper/bin/keep-libraries || :
 if [ -d /run/systemd/system ]; then
-    /usr/lib/lvskeeper/bin/package-step upgrade systemctl || :
+    %{step} upgrade systemctl || :
     /usr/lib/lvskeeper/bin/keep-libraries || :
 fi
 
 %preun
+# rpm goes on with a transaction in which the removal of lvskeeper-keepalived has failed
+if [ "$1" = 0 ] && [ -e %{drop_in} ]; then
+    echo "lvskeeper: it stays, because lvskeeper-keepalived is still installed" >&2
+    exit 1
+fi
 if [ "$1" = 0 ]; then
     update-alternatives --remove ipvsadm /usr/lib/lvskeeper/bin/ipvsadm >/dev/null 2>&1 || :
 fi
@@ -77,6 +99,43 @@ if [ "$1" = 0 ]; then
         /var/lib/lvskeeper /var/lib/lvskeeper-keepalived-*
 fi
 
+%pre keepalived
+[ "$1" = 1 ] || exit 0
+%{step} examine-switch || exit
+touch /run/lvskeeper-switch
+
+# rpm cannot divert a file. This also runs after each upgrade of keepalived, before its restart.
+%triggerin keepalived -- keepalived
+if [ ! -L /usr/sbin/keepalived ]; then
+    ln -f /usr/sbin/keepalived /usr/sbin/keepalived.distrib || exit
+    ln -sf /usr/lib/lvskeeper/bin/keepalived /usr/sbin/keepalived
+fi
+
+%posttrans keepalived
+[ ! -d /run/systemd/system ] || systemctl daemon-reload
+if [ -e /run/lvskeeper-switch ]; then kind=first; else kind=upgrade; fi
+rm -f /run/lvskeeper-switch
+%{step} switch $kind || :
+
+%preun keepalived
+[ "$1" = 0 ] || exit 0
+# Only a refused file (2) stops it: a broken lvskeeper must not block the way back.
+%{step} examine-way-back || [ $? != 2 ]
+
+%postun keepalived
+[ "$1" = 0 ] || exit 0
+[ ! -L /usr/sbin/keepalived ] || mv -f /usr/sbin/keepalived.distrib /usr/sbin/keepalived
+! command -v restorecon >/dev/null || restorecon /usr/sbin/keepalived
+[ -d /run/systemd/system ] || exit 0
+# Before the reload, so that lvskeeper still stops with the settings of its drop-in
+%{step} go-back || echo "lvskeeper: keepalived may not run yet: run 'systemctl restart keepalived'" >&2
+rmdir /run/lvskeeper-is-keepalived.service 2>/dev/null
+systemctl daemon-reload || :
+
+%files keepalived
+%dir /usr/lib/systemd/system/keepalived.service.d
+%{drop_in}
+
 %files
 %attr(750,root,lvskeeper) %dir /etc/lvskeeper
 %attr(640,root,lvskeeper) %config(noreplace) /etc/lvskeeper/lvskeeper.conf
@@ -91,6 +150,7 @@ fi
 /usr/lib/sysusers.d/lvskeeper.conf
 /usr/lib/tmpfiles.d/lvskeeper.conf
 /usr/lib/modules-load.d/lvskeeper.conf
+/usr/lib/firewalld/services/lvskeeper.xml
 /usr/share/bash-completion/completions/lvskeeper
 /usr/share/zsh/site-functions/_lvskeeper
 /usr/share/fish/vendor_completions.d/lvskeeper.fish

@@ -6,8 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 stage=$(realpath -m "${1:?directory}")
 home=/usr/lib/lvskeeper
-# By its version, so that it stays when the system gets a newer one
-python=$(realpath "${PYTHON:-/usr/bin/python3}")
+python=$(packaging/python.sh)
 pip=.venv/bin/python
 wheel=${2:-}
 zsh=${ZSH_FUNCTIONS:-/usr/share/zsh/vendor-completions}
@@ -38,7 +37,8 @@ for script in "$stage$home"/bin/*; do
     fi
 done
 ln -s lvskeeper "$stage$home/bin/ipvsadm" # the same program under the name of an alternative
-ln -s lvskeeper "$stage$home/bin/keepalived" # for links
+# The program of lvskeeper-keepalived is here, so that it always fits this Python.
+packaging/keepalived/launcher.sh "$stage$home/bin/keepalived" "$python" $home/bin/python3
 sed -i "s,$stage,,g; /^command/d" "$stage$home/pyvenv.cfg"
 rm -rf "$stage$home/include" "$stage$home/.gitignore"
 site=$(echo "$stage$home"/lib/python*/site-packages)
@@ -69,6 +69,7 @@ ln -s ../lvskeeper-bpf.socket "$stage/usr/lib/systemd/system/lvskeeper.service.w
 put 644 packaging/systemd/lvskeeper.sysusers /usr/lib/sysusers.d/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.tmpfiles /usr/lib/tmpfiles.d/lvskeeper.conf
 put 644 packaging/systemd/lvskeeper.modules /usr/lib/modules-load.d/lvskeeper.conf
+put 644 packaging/firewalld.xml /usr/lib/firewalld/services/lvskeeper.xml
 put 644 packaging/completion/lvskeeper.bash /usr/share/bash-completion/completions/lvskeeper
 put 644 packaging/completion/_lvskeeper "$zsh/_lvskeeper"
 put 644 packaging/completion/lvskeeper.fish /usr/share/fish/vendor_completions.d/lvskeeper.fish

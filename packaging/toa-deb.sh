@@ -3,7 +3,10 @@
 set -euo pipefail
 target=$(realpath "${1:?directory}")
 cd "$(dirname "$0")/.."
-version=$(python3 packaging/version.py)
+python=$(packaging/toa-python.sh)
+version=$("$python" packaging/version.py)
+needed=${python##*/}
+[ "$needed" != python3 ] || needed="python3 (>= 3.11)"
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 packaging/toa-stage.sh "$stage"
@@ -12,7 +15,7 @@ packaging/build-deb.sh "$stage" packaging/toa "$target" <<END
 Package: lvskeeper-toa
 Version: $version
 Architecture: all
-Depends: python3 (>= 3.11), libbpf1
+Depends: $needed, libbpf1
 Description: client addresses for real servers behind FULLNAT
  A director with FULLNAT hides the clients' addresses from its real servers, and
  sends them as a TCP option. This package lets unchanged applications see them.

@@ -42,6 +42,7 @@ def packages(purposes: Sequence[str]) -> set[str]:
         for words in map(str.split, (ROOT / "packaging/apt.txt").read_text().splitlines())
         if words and words[0] in purposes
     ]
+    wanted.append(Path(sys.executable).resolve().name)  # it may be newer than the system's python3
     providers, needs = defaultdict(list), {}
     for line in _output("dpkg-query", "--show", "--showformat", f"{fields}\n").splitlines():
         status, name, essential, provides, depends = line.split("\t")

@@ -30,6 +30,7 @@ from support.package.machine_queries import (
 pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
 
 SPEC = ROOT / "packaging/lvskeeper.spec"
+PYTHON = "python{}.{}".format(*sys.version_info)
 NEEDED = ("rpm", "python3", "iproute2", "kmod", "nftables", "libpcre2-8-0")
 """What the dependencies are called in Debian."""
 CONFIG_FILES = ["/etc/default/lvskeeper", "/etc/logrotate.d/lvskeeper", f"/{FILE}"]
@@ -68,12 +69,12 @@ class Release:
 
 def built(spec: Path, source: Path, folder: Path) -> Path:
     done = subprocess.run(
-        ["rpmbuild", "-bb", "--define", f"_topdir {folder}", "--define", f"_sourcedir {source}",
-         spec],
+        ["rpmbuild", "-bb", "--nodeps", "--define", f"_topdir {folder}",
+         "--define", f"_sourcedir {source}", spec],
         check=False, capture_output=True, text=True,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-3000:]
-    (made,) = (folder / "RPMS").glob("*/*.rpm")
+    (made,) = (folder / "RPMS").glob("*/lvskeeper-0*.rpm")
     return made
 
 
@@ -93,14 +94,13 @@ def first(tmp_path_factory: pytest.TempPathFactory) -> Release:
 @pytest.fixture(scope="module")
 def second(first: Release, tmp_path_factory: pytest.TempPathFactory) -> Path:
     source = tmp_path_factory.mktemp("next")
-    (source / "packaging/systemd").mkdir(parents=True)
-    shutil.copy(ROOT / "packaging/systemd/lvskeeper.sysusers", source / "packaging/systemd")
+    shutil.copytree(ROOT / "packaging", source / "packaging")
     (source / "packaging/version.py").write_text(f"print({build_version()!r})")
     script = source / "packaging/stage.sh"
     script.write_text(STAGE.format(tree=first.tree, file=FILE))
     script.chmod(0o755)
     spec = source / "next.spec"
-    text, changed = re.subn(r"^Release: 1$", "Release: 2", SPEC.read_text(), flags=re.MULTILINE)
+    text, changed = re.subn(r"^Release: 1", "Release: 2", SPEC.read_text(), flags=re.MULTILINE)
     assert changed == 1
     spec.write_text(text)
     return built(spec, source, source / "top")
@@ -151,7 +151,7 @@ def test_it_needs_what_it_uses_and_names_no_library_of_its_own(first: Release) -
     assert needs - account == {
         "/bin/sh", "iproute", "kmod", "nftables", "pcre2", "systemd",
         f"config(lvskeeper) = {build_version()}-1",
-        f"python(abi) = {sys.version_info.major}.{sys.version_info.minor}",
+        f"/usr/bin/{PYTHON}", f"lib{PYTHON}.so.1.0()(64bit)",
     }  # fmt: skip
     # The account is made before there are files for it to own
     assert "pre systemd" in first.query("--qf", r"[%{REQUIREFLAGS:deptype} %{REQUIRENAME}\n]")

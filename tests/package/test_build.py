@@ -100,3 +100,25 @@ def test_make_test_sets_each_variable_that_make_quick_sets() -> None:
         return set(re.findall(r"\b([A-Z][A-Z_]+)=", (ROOT / "packaging" / script).read_text()))
 
     assert set() < variables("quick.sh") <= variables("test.sh")
+
+
+@pytest.mark.parametrize(
+    ("system", "command"),
+    [
+        ('ID=rocky\nID_LIKE="rhel centos fedora"', "dnf install python3.11"),
+        ("ID=ubuntu\nID_LIKE=debian", "apt install python3.11 python3.11-venv"),
+    ],
+)
+def test_the_newest_python_is_chosen_or_its_command_named(tmp_path, system, command):
+    def choose():
+        settings = {"PYTHON_FOLDER": tmp_path, "OS_RELEASE": tmp_path / "os", "PATH": os.defpath}
+        return subprocess.run(
+            [ROOT / "packaging/python.sh"], env=settings, check=False, capture_output=True, text=True
+        )
+
+    (tmp_path / "os").write_text(system)
+    (tmp_path / "python3.10").symlink_to("/bin/false")
+    assert choose().stderr.endswith(f"hint: {command}\n")
+    for name in ("python3.11", "python3.13", "python3.13-config"):
+        shutil.copy("/bin/true", tmp_path / name)
+    assert choose().stdout == f"{tmp_path}/python3.13\n"

@@ -1,6 +1,7 @@
 """What the files of the package say of one another, and of the program."""
 
 import gzip
+import os
 import re
 import shutil
 import subprocess
@@ -11,9 +12,9 @@ from support.daemon.own_user import CAPABILITIES
 from support.paths import ROOT
 
 from lvskeeper.cli.main import COMMANDS, build_parser
-from lvskeeper.cli.package.drop_in import MARK
+from lvskeeper.cli.package.drop_in import MARK, refuse_confinement
 from lvskeeper.cli.package.steps import STEPS
-from lvskeeper.errors import ExitStatus
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.loader import SOCKET, SOCKET_UNIT, obtain
 
 PACKAGING = ROOT / "packaging"
@@ -53,6 +54,31 @@ def test_the_scripts_and_units_call_steps_that_exist() -> None:
     assert set(re.findall(r"(?:package-step|\$step) ([a-z-]+)", texts)) == set(STEPS)
 
 
+def test_the_rpm_calls_the_same_steps() -> None:
+    steps = set(re.findall(r"%{step} ([a-z-]+)", (PACKAGING / "lvskeeper.spec").read_text()))
+    assert steps == set(STEPS) - {"take-folders", "downgrade"}
+
+
+def test_the_service_of_firewalld_has_all_that_directors_send_each_other() -> None:
+    service = (PACKAGING / "firewalld.xml").read_text()
+    page = (ROOT / "docs/pair.md").read_text().partition("## What the directors send each other")[2]
+    cells = " ".join(re.findall(r"(?m)^\|[^|]*\|([^|]*)\|", page.partition("\n## ")[0]))
+    assert set(re.findall(r'(?:port|value)="(\d+)"', service)) == set(re.findall(r"\b\d+\b", cells))
+
+
+@pytest.mark.root
+def test_the_switch_refuses_only_where_selinux_confines_keepalived(tmp_path: Path) -> None:
+    program, enforce = tmp_path / "keepalived", tmp_path / "enforce"
+    program.touch()
+    enforce.write_text("1")
+    refuse_confinement(program, enforce)
+    os.setxattr(program, "security.selinux", b"system_u:object_r:keepalived_exec_t:s0\0")
+    with pytest.raises(OperatorError, match="SELinux confines keepalived"):
+        refuse_confinement(program, enforce)
+    enforce.write_text("0")
+    refuse_confinement(program, enforce)
+
+
 def test_the_two_units_agree_on_the_mark() -> None:
     assert setting("AssertPathExists") == [f"!{MARK}"]
     assert f"\nRuntimeDirectory={MARK.name}\n" in (PACKAGING / "keepalived/unit.conf").read_text()
@@ -71,7 +97,7 @@ def test_what_no_restart_mends_ends_it() -> None:
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
-@pytest.mark.parametrize("name", ["systemd/lvskeeper.service", "toa/lvskeeper-toa.service"])
+@pytest.mark.parametrize("name", ["systemd/lvskeeper.service", "systemd/lvskeeper-toa.service"])
 def test_the_unit_is_hardened(name: str) -> None:
     unit = PACKAGING / name
     done = subprocess.run(
@@ -84,7 +110,7 @@ def test_the_unit_is_hardened(name: str) -> None:
 
 
 def test_the_unit_for_real_servers_calls_its_command() -> None:
-    unit = (PACKAGING / "toa/lvskeeper-toa.service").read_text()
+    unit = (PACKAGING / "systemd/lvskeeper-toa.service").read_text()
     calls = re.findall(r"^Exec\w+=/usr/bin/lvskeeper-toa (.+)$", unit, re.MULTILINE)
     assert len(calls) == 3
     for call in calls:
@@ -116,7 +142,8 @@ def test_all_packages_have_the_same_files(stage: str, name: str) -> None:
     "debian/postrm",
     "bootstrap.sh", "test.sh", "bpf.sh", "toa-deb.sh", "toa-stage.sh", "toa/postinst", "toa/prerm",
     "toa/postrm", "build-deb.sh", "keepalived-deb.sh", "keepalived/preinst", "keepalived/postinst",
-    "keepalived/prerm", "keepalived/postrm", "upgrade/keep-libraries",
+    "keepalived/prerm", "keepalived/postrm", "upgrade/keep-libraries", "python.sh", "rpm.sh",
+    "toa-python.sh", "bundle.sh",
 ])  # fmt: skip
 def test_the_scripts_are_right_for_the_shell(name: str) -> None:
     shell = "bash" if name.endswith(".sh") else "sh"

@@ -1,4 +1,4 @@
-"""``lvskeeper setup``: install the packages' service for an installation by pip or pipx."""
+"""``lvskeeper setup``: install the packages' service for pip, pipx and the bundle."""
 
 import argparse
 import os
@@ -26,6 +26,8 @@ _EDITABLE: Final = {
     "lvskeeper.logrotate": Path("/etc/logrotate.d/lvskeeper"),
 }
 """Files that the operator may edit: they are written only once, and never removed."""
+_TOA_UNIT: Final = "lvskeeper-toa.service"
+_TOA_SETTINGS: Final = Path("/etc/default/lvskeeper-toa")
 _ELSEWHERE: Final = "Install it as root with PIPX_HOME=/opt/pipx and umask 022; see the README."
 
 
@@ -34,6 +36,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--remove", action="store_true",
         help="stop the service, and remove its units; the user, configuration and logs stay",
+    )  # fmt: skip
+    parser.add_argument(
+        "--toa", action="store_true",
+        help=f"on a real server: only {_TOA_UNIT}, which shows applications the client's address",
     )  # fmt: skip
     add_output(parser)
     parser.epilog = (
@@ -53,26 +59,32 @@ def run(args: argparse.Namespace) -> int:
     if not Path("/run/systemd/system").is_dir():
         hint = "Let your init system start `lvskeeper run`."
         raise OperatorError("systemd does not run here", status=ExitStatus.UNSUPPORTED, hint=hint)
-    files = {name: LOCAL / name for name in (UNIT, SOCKET_UNIT, "lvskeeper-bpf@.service")}
-    files |= _OTHER_FILES
+    units = (_TOA_UNIT,) if args.toa else (UNIT, SOCKET_UNIT, "lvskeeper-bpf@.service")
+    files = {name: LOCAL / name for name in units} | ({} if args.toa else _OTHER_FILES)
+    service = units[0].removesuffix(".service")
     if args.remove:
-        if files[UNIT].exists():
-            _call("systemctl", "--quiet", "disable", "--now", UNIT, SOCKET_UNIT)
+        if files[units[0]].exists():
+            _call("systemctl", "--quiet", "disable", "--now", *units[:2])
         present = list(filter(Path.exists, files.values()))
         for path in present:
             remove(path)
         _call("systemctl", "daemon-reload")
         _report(args, "removed", present, "" if present else "nothing to remove")
         return ExitStatus.OK
-    if (PACKAGED / UNIT).exists():
+    if (PACKAGED / units[0]).exists():
         raise OperatorError(
-            f"the package lvskeeper has installed {PACKAGED / UNIT} already",
+            f"the package {service} has installed {PACKAGED / units[0]} already",
             status=ExitStatus.REFUSED,
             hint="Use that service, or remove the package first.",
         )
-    files |= {name: path for name, path in _EDITABLE.items() if not path.exists()}
+    editable = {"lvskeeper-toa.default": _TOA_SETTINGS} if args.toa else _EDITABLE
+    files |= {name: path for name, path in editable.items() if not path.exists()}
     _install(files)
-    advice = f"next: write {DEFAULT_FILE}, then `systemctl enable --now lvskeeper`"
+    if not args.toa:
+        _make_user_and_folders()
+    _call("systemctl", "daemon-reload")
+    settings = _TOA_SETTINGS if args.toa else DEFAULT_FILE
+    advice = f"next: write {settings}, then `systemctl enable --now {service}`"
     _report(args, "written", list(files.values()), advice)
     return ExitStatus.OK
 
@@ -95,6 +107,7 @@ def _install(files: dict[str, Path]) -> None:
     os.umask(0o022)
     for name, path in files.items():
         text = (source / name).read_text(encoding="utf-8")
+        text = text.replace("/usr/bin/lvskeeper-toa", "/usr/bin/lvskeeper toa")
         text = text.replace("/usr/bin/lvskeeper", str(command))
         text = text.replace("/usr/lib/lvskeeper/bin/python3", sys.executable)
         try:
@@ -103,12 +116,14 @@ def _install(files: dict[str, Path]) -> None:
         except OSError as error:
             message = f"cannot write {path}: {error.strerror}"
             raise OperatorError(message, status=ExitStatus.PERMISSION) from error
+
+
+def _make_user_and_folders() -> None:
     _call("systemd-sysusers", str(_OTHER_FILES["lvskeeper.sysusers"]))
     try:
         _call("systemd-tmpfiles", "--create", str(_OTHER_FILES["lvskeeper.tmpfiles"]))
     except OperatorError:  # before systemd 252; the unit makes the other folders
         make_folder(DEFAULT_FILE.parent)
-    _call("systemctl", "daemon-reload")
 
 
 def _require_usable(path: Path) -> None:

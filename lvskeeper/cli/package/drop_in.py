@@ -14,6 +14,8 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.safe_paths import held, make_folder
 
 POLICY: Final = Path("/usr/sbin/policy-rc.d")
+PROGRAM: Final = Path("/usr/sbin/keepalived")
+ENFORCE: Final = Path("/sys/fs/selinux/enforce")
 MARK: Final = Path("/run/lvskeeper-is-keepalived.service")
 """Exists while lvskeeper runs in keepalived.service, and keeps lvskeeper.service from starting."""
 
@@ -22,6 +24,7 @@ def examine_switch() -> None:
     """Show what differs; raise ``OperatorError`` if lvskeeper cannot take keepalived's place."""
     from lvskeeper.cli.as_keepalived.main import main as keepalived
 
+    refuse_confinement()
     found = under_keepalived_s_name()
     if found.service and found.service.state.main_pid:
         _refuse_second_unit()
@@ -33,6 +36,24 @@ def examine_switch() -> None:
             status=ExitStatus.CONFIG,
             hint="Correct the errors above, and install the package again.",
         )
+
+
+def refuse_confinement(program: Path = PROGRAM, enforce: Path = ENFORCE) -> None:
+    """Refuse if SELinux confines keepalived.
+
+    The policy goes by the label of the program, not by its name. So lvskeeper would run unconfined,
+    as root. With keepalived's label it could neither set a sysctl, nor open its control socket.
+    """
+    with suppress(OSError):
+        label = os.getxattr(program, "security.selinux")
+        if b":keepalived_exec_t:" in label and enforce.read_text(encoding="ascii").strip() == "1":
+            raise OperatorError(
+                "nothing was changed: SELinux confines keepalived here, and its policy does not "
+                "cover lvskeeper, which would run as root without that protection",
+                status=ExitStatus.UNSUPPORTED,
+                hint="Use lvskeeper.service, which has a user and a sandbox of its own: see "
+                "/usr/share/doc/lvskeeper/docs/take-over.md.",
+            )
 
 
 def switch(kind: str) -> None:

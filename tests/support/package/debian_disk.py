@@ -47,6 +47,11 @@ UNITS: Final = {
     "host-network": "[Unit]\nBefore=network-online.target\nConditionPathExists=/etc/network.sh\n"
     "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/sh -e /etc/network.sh\n",
 }
+HIDE_LIBBPF: Final = """
+mkdir /usr/lib/ip; mv /usr/lib/*/libbpf.so.* /usr/bin/ip /usr/lib/ip; ldconfig
+printf '#!/bin/sh\\nLD_LIBRARY_PATH=/usr/lib/ip exec /usr/lib/ip/ip "$@"\\n' >/usr/bin/ip
+chmod 755 /usr/bin/ip
+"""
 MASKED: Final = (
     "apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer",
     "e2scrub_reap.service", "fstrim.timer", "logrotate.timer", "getty.target",
@@ -70,7 +75,7 @@ class Disk:
 
 
 def disk_with(package: Path, release: str, script: str = "") -> Disk:
-    """Return a disk on which apt has installed *package* with all that it recommends.
+    """Return a disk on which apt has installed *package* with all that it recommends, or a bundle.
 
     The booted machine cannot download anything. A *script* can: it runs before the first boot, and
     finds a clone of the current commit in /root/lvskeeper.
@@ -81,8 +86,14 @@ def disk_with(package: Path, release: str, script: str = "") -> Disk:
     image = CACHE / f"disk-{release}-{key}.ext4"
     if script or not image.exists():
         with Machine(release) as machine:
-            shutil.copy(package, machine.root / "tmp/package.deb")
-            machine.install("--install-recommends", "/tmp/package.deb")
+            if package.suffix == ".deb":
+                shutil.copy(package, machine.root / "tmp/package.deb")
+                machine.install("--install-recommends", "/tmp/package.deb")
+            else:
+                machine.install("iproute2", "kmod", "nftables")
+                # Debian's iproute2 needs libbpf, and the bundle must not.
+                machine.chroot("sh", "-ec", HIDE_LIBBPF)
+                _run("tar", "-xf", package, "-C", machine.root)
             if script:
                 clone_into(machine.root)
                 assert machine.enter("sh", "-ec", script, log=sys.stderr) == 0, "the script failed"

@@ -1,0 +1,144 @@
+"""The rpms on a stand-in for RHEL 9: built, installed with their dependencies, and switched.
+
+It is a Debian without apt, whose python3 is 3.9 with Debian's Python beside it. One rpm provides
+what RHEL's packages would, and another has keepalived with the unit of RHEL.
+"""
+
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+from support.package.clean_debian import clone_into
+from support.package.debian_box import Machine
+from support.package.machine_queries import CONFIG, RPM, addresses
+from support.waiting import wait_until
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.timeout(2400),
+    pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba brings Python 3.9"),
+]
+
+PYTHON = "python{}.{}".format(*sys.version_info)
+DEBIAN = (
+    "rpm", "clang", "libbpf-dev", f"{PYTHON}-venv", f"lib{PYTHON}", "iproute2", "kmod", "nftables",
+    "libpcre2-8-0", "keepalived", "procps",
+)  # fmt: skip
+SPEC = "Name: {}\nVersion: {}\nRelease: 1\nSummary: -\nLicense: -\nAutoReqProv: no\n{}"
+SYSTEM = f"""
+Provides: /bin/sh, /usr/bin/python3, python3 = 3.9, python(abi) = 3.9, /usr/bin/{PYTHON}
+Provides: lib{PYTHON}.so.1.0()(64bit), libbpf.so.1()(64bit), clang, git-core, libbpf-devel
+Provides: iproute, kmod, nftables, pcre2, systemd
+%description
+%files
+"""
+KEEPALIVED = """
+%description
+%install
+install -D /root/keepalived %{buildroot}/usr/sbin/keepalived
+install -D -m 644 -t %{buildroot}/usr/lib/systemd/system /root/keepalived.service
+%postun
+[ "$1" = 0 ] || { systemctl daemon-reload; systemctl try-restart keepalived; }
+%files
+/usr/sbin/keepalived
+/usr/lib/systemd/system/keepalived.service
+"""
+UNIT = """[Service]
+Type=notify
+PIDFile=/run/keepalived.pid
+KillMode=process
+EnvironmentFile=-/etc/sysconfig/keepalived
+ExecStart=/usr/sbin/keepalived --dont-fork $KEEPALIVED_OPTIONS
+ExecReload=/bin/kill -HUP $MAINPID
+[Install]
+WantedBy=multi-user.target
+"""
+FILE = "etc/keepalived/keepalived.conf"
+PLAIN = CONFIG.partition("}\n")[2]
+PREPARATION = f"""
+cd /root
+mv /usr/sbin/keepalived .
+rm /usr/lib/systemd/system/keepalived.service /etc/init.d/keepalived /usr/bin/apt /usr/bin/apt-get
+ln -sf /opt/python/bin/python3.9 /usr/bin/python3
+mkdir -p /etc/rpm /etc/sysconfig
+echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros
+echo 'KEEPALIVED_OPTIONS="-D"' >/etc/sysconfig/keepalived
+rpmbuild -bb --quiet --define '_rpmdir /root' --define '_rpmfilename %%{{NAME}}-%%{{VERSION}}.rpm' *.spec
+{" ".join(RPM)} -i system-9.rpm keepalived-1.rpm
+PIP_CERT=/etc/ssl/certs/ca-certificates.crt make -C lvskeeper package
+"""
+
+
+@pytest.fixture(scope="module")
+def machine():
+    with Machine() as made:
+        home = clone_into(made.root).parent
+        made.install(*DEBIAN)
+        subprocess.run(
+            ["micromamba", "create", "-qy", "--prefix", made.root / "opt/python",
+             "--override-channels", "--channel", "conda-forge", "python=3.9"],
+            check=True,
+        )  # fmt: skip
+        (home / "keepalived.service").write_text(UNIT)
+        (home / "system.spec").write_text(SPEC.format("system", 9, SYSTEM))
+        for version in (1, 2):
+            (home / f"{version}.spec").write_text(SPEC.format("keepalived", version, KEEPALIVED))
+        assert made.enter("sh", "-ec", PREPARATION, log=sys.stderr) == 0
+        (made.root / FILE).write_text(PLAIN)
+        made.boot()
+        assert made.run("python3", "--version").stdout.startswith("Python 3.9")
+        yield made
+
+
+def rpm(machine, words, *, check=True):
+    script = f"cd /root/lvskeeper/dist; {' '.join(RPM)} {words} 2>&1"
+    return machine.run("sh", "-c", script, check=check)
+
+
+def serving(machine):
+    """Wait for the address; return the name of the program that runs in keepalived.service."""
+    wait_until(lambda: "192.0.2.10/24" in addresses(machine), pause=0.2)
+    pid = machine.run("systemctl", "show", "-P", "MainPID", "keepalived").stdout.strip()
+    return "lvskeeper" if PYTHON in machine.run("cat", f"/proc/{pid}/maps").stdout else "keepalived"
+
+
+def test_the_package_for_real_servers_runs_the_python_that_it_requires(machine):
+    rpm(machine, "-i lvskeeper-toa-*.rpm")
+    assert machine.run("lvskeeper-toa", "status", check=False).stdout == "TOA is not enabled\n"
+    assert f"/usr/bin/{PYTHON}\n" in rpm(machine, "-q --requires lvskeeper-toa").stdout
+
+
+def test_the_drop_in_takes_over_outlives_upgrades_and_goes_back(machine):
+    file = machine.root / FILE
+    machine.run("systemctl", "enable", "--now", "keepalived")
+    assert serving(machine) == "keepalived"
+    assert "is needed by" in rpm(machine, "-i lvskeeper-keepalived-*.rpm", check=False).stdout
+
+    file.write_text(PLAIN.replace("priority 150", "track_script {\nmissing\n}"))
+    refused = rpm(machine, "-i lvskeeper-0*.rpm lvskeeper-keepalived-*.rpm", check=False)
+    assert refused.returncode
+    assert "nothing was changed" in refused.stdout
+    assert serving(machine) == "keepalived"
+
+    file.write_text(PLAIN)
+    for words in (
+        "-i lvskeeper-keepalived-*.rpm",
+        "-U /root/keepalived-2.rpm",
+        "--reinstall lvskeeper-0*.rpm lvskeeper-keepalived-*.rpm",
+    ):
+        assert not re.search("warning:|error:", rpm(machine, words).stdout)
+        assert serving(machine) == "lvskeeper"
+        assert "MASTER" in machine.run("lvskeeper", "status").stdout
+
+    file.write_text(PLAIN.replace("priority 150", "fast_failover"))
+    refused = rpm(machine, "-e lvskeeper-keepalived lvskeeper", check=False)
+    assert "keepalived does not know these lines" in refused.stdout
+    machine.run("keepalived", "--version")
+    assert serving(machine) == "lvskeeper"
+
+    file.write_text(PLAIN)
+    rpm(machine, "-e lvskeeper-keepalived lvskeeper")
+    assert serving(machine) == "keepalived"
+    assert rpm(machine, "-V keepalived").stdout == ""
