@@ -18,7 +18,8 @@ from lvskeeper.kernel.bpf.deferring_listeners import deferring_listeners
 
 _EPILOG: Final = (
     "Run it on the real servers, not on the director. Applications see the client from the next "
-    "connection on, without a restart unless `status` asks for one; ss, tcpdump and firewalls still see the director. A reboot "
+    "connection on, without a restart unless `status` asks for one; ss, tcpdump and firewalls "
+    "still see the director. A reboot "
     "ends it; the package lvskeeper-toa has a service that enables it at each boot. Exit "
     "status of status: 0 enabled, 1 not enabled."
 )
@@ -102,7 +103,9 @@ def _show(state: toa_server.ServerState | None, output: str) -> int:
         for name, value in state.counters.items():
             print(f"  {value:>12} {_MEANINGS[name]}")
         for listener in listeners:
-            print(f"restart {listener}: it uses TCP_DEFER_ACCEPT, and sees the LIP for some clients")
+            print(
+                f"restart {listener}: it uses TCP_DEFER_ACCEPT, and sees the LIP for some clients"
+            )
     return ExitStatus.OK if state else ExitStatus.ATTENTION
 
 

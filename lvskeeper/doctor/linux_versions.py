@@ -75,7 +75,10 @@ FEATURES: Final = (
     ),
     Feature("TUN by GUE", "5.2", _tunnel(TunnelType.GUE)),
     Feature(
-        "`check_vip`", "5.2", _server(lambda server: any(check.way for check in server.checks)), is_tried=True
+        "`check_vip`",
+        "5.2",
+        _server(lambda server: any(check.way for check in server.checks)),
+        is_tried=True,
     ),
     Feature("TUN by GRE", "5.3", _tunnel(TunnelType.GRE)),
     Feature(
@@ -86,10 +89,16 @@ FEATURES: Final = (
     ),
     Feature("access lists and limits per client", "5.4", _service(lambda virtual: virtual.access)),
     Feature(
-        "FULLNAT connections that outlive `nft flush ruleset`", "5.12", lambda needs: needs.fullnat, OWNED
+        "FULLNAT connections that outlive `nft flush ruleset`",
+        "5.12",
+        lambda needs: needs.fullnat,
+        OWNED,
     ),
     Feature(
-        "`on_server_down reset`", "5.12", _server(lambda server: server.reset_after is not None), OWNED
+        "`on_server_down reset`",
+        "5.12",
+        _server(lambda server: server.reset_after is not None),
+        OWNED,
     ),
     Feature(
         "probing a real server as soon as it refuses a client",
@@ -111,7 +120,9 @@ FEATURES: Final = (
         lambda needs: needs.toa,
         is_tried=True,
     ),
-    Feature("`proxy_protocol`", "6.1", _server(lambda server: server.proxy_protocol), is_tried=True),
+    Feature(
+        "`proxy_protocol`", "6.1", _server(lambda server: server.proxy_protocol), is_tried=True
+    ),
     Feature("`fast_path`", "6.1", _service(lambda virtual: virtual.fast_path), is_tried=True),
 )
 _HEAD: Final = "| feature | since Linux |\n| --- | --- |\n"

@@ -121,9 +121,11 @@ def needs_of(
 
 
 def _scripts(director: DirectorSpec, router: RouterSpec | None) -> Iterator[Script]:
-    """Yield the tracked scripts and the scripts of MISC_CHECK."""
+    """Yield the tracked scripts, the commands of resources, and the scripts of MISC_CHECK."""
     tracked_scripts = router.scripts if router else ()
     yield from (script.script for script in tracked_scripts)
+    for resource in router.resources if router else ():
+        yield from filter(None, (resource.start, resource.check, resource.stop))
     for virtual in director.virtual_servers:
         for server in virtual.real_servers:
             for check in server.checks:

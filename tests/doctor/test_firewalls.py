@@ -94,7 +94,10 @@ def commands_for_the_pair(folder):
 @pytest.mark.parametrize(
     ("rules", "parts"),
     [
-        (FIREWALLS["firewalld"], ("--add-protocol=112", "=3784/udp", "3 port port=3780", "port=9650")),
+        (
+            FIREWALLS["firewalld"],
+            ("--add-protocol=112", "=3784/udp", "3 port port=3780", "port=9650"),
+        ),
         (FIREWALLS["ufw"], ("to 224.0.0.18", "port 3784", "port 3780", "port 9650")),
         (CLOSED.format("inet own"), ("l4proto 112", "dport 3784", "dport 3780", "dport 9650")),
     ],

@@ -58,11 +58,19 @@ PidFile {folder}/pid
 ErrorLog {folder}/errors
 CustomLog {folder}/log "%a %U"
 """
-CHROMIUM = (
-    "chromium --headless --no-sandbox --disable-gpu --disable-quic --no-first-run --no-proxy-server"
-    " --disable-background-networking --disable-component-update --ignore-certificate-errors"
-    " --dump-dom"
-).split()
+CHROMIUM = [
+    "chromium",
+    "--headless",
+    "--no-sandbox",
+    "--disable-gpu",
+    "--disable-quic",
+    "--no-first-run",
+    "--no-proxy-server",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--ignore-certificate-errors",
+    "--dump-dom",
+]
 
 
 def test_it_serves_under_its_units_and_apache_sees_the_client(release, tmp_path):

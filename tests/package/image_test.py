@@ -19,13 +19,13 @@ from resource import RLIMIT_NOFILE, RLIMIT_NPROC, getrlimit
 from typing import Final
 
 import pytest
-from support.package.debian_box import ROOT, base, host_release
 from support.package.conf_sites import SITES
+from support.package.debian_box import ROOT, base, host_release
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS
 from support.package.installed_director import installed_director, who
-from support.pair.joined_pair import FIRST_CONFIGURATION, SERVERS, VIP
 from support.package.machine_queries import CONFIG, build_version
+from support.pair.joined_pair import FIRST_CONFIGURATION, SERVERS, VIP
 from support.waiting import wait_until
 
 from lvskeeper.errors import ExitStatus

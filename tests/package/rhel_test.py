@@ -12,12 +12,13 @@ import sys
 import pytest
 from support.package.clean_debian import clone_into
 from support.package.debian_box import Machine
+from support.package.debian_vm import TEST_SECONDS
 from support.package.machine_queries import CONFIG, RPM, addresses
 from support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.root,
-    pytest.mark.timeout(2400),
+    pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba brings Python 3.9"),
 ]
 
@@ -65,7 +66,7 @@ ln -sf /opt/python/bin/python3.9 /usr/bin/python3
 mkdir -p /etc/rpm /etc/sysconfig
 echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros
 echo 'KEEPALIVED_OPTIONS="-D"' >/etc/sysconfig/keepalived
-rpmbuild -bb --quiet --define '_rpmdir /root' --define '_rpmfilename %%{{NAME}}-%%{{VERSION}}.rpm' *.spec
+rpmbuild -bb --quiet -D '_rpmdir /root' -D '_rpmfilename %%{{NAME}}-%%{{VERSION}}.rpm' *.spec
 {" ".join(RPM)} -i system-9.rpm keepalived-1.rpm
 PIP_CERT=/etc/ssl/certs/ca-certificates.crt make -C lvskeeper package
 """

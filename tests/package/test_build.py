@@ -113,7 +113,11 @@ def test_the_newest_python_is_chosen_or_its_command_named(tmp_path, system, comm
     def choose():
         settings = {"PYTHON_FOLDER": tmp_path, "OS_RELEASE": tmp_path / "os", "PATH": os.defpath}
         return subprocess.run(
-            [ROOT / "packaging/python.sh"], env=settings, check=False, capture_output=True, text=True
+            [ROOT / "packaging/python.sh"],
+            env=settings,
+            check=False,
+            capture_output=True,
+            text=True,
         )
 
     (tmp_path / "os").write_text(system)

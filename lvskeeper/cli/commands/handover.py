@@ -44,13 +44,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_reason(parser)
     add_daemon(parser)
     parser.epilog = (
-        "In a pair, it asks whether the peer is ready, and returns when the peer is master. This "
+        "In a pair, it asks whether the peer is ready, and returns when the peer is master and "
+        "has started its resources. This "
         "director then takes over only if the peer fails. In a cluster, it removes the addresses "
         "of `announce` and `vip_bind_dev`, so that the routers send all clients to other nodes; "
         "make sure that another node serves them. Then it waits until the director has forwarded "
         "no packet for 5 seconds. A handover survives reloads and restarts of the daemon. It ends "
         "with --cancel, or when the machine has rebooted. Exit status: 0 done, 8 the peer is not "
-        "ready, 10 clients still use the director after the limit."
+        "ready or cannot start a resource, 10 clients still use the director after the limit."
     )
 
 
@@ -102,7 +103,12 @@ def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView
         time.sleep(PAIR_POLL_INTERVAL)
         now = client.get("/handover", HandoverProgressView)
     stuck = [] if args.cancel else _unserved(now, ordered=True)
-    ready = not (args.cancel or _unserved(now, ordered=False) or now.addresses)
+    starting = [] if args.cancel else _starting(now)
+    if starting:
+        now = _wait_for_start(client, now, starting, args.limit, text=args.output == "text")
+    returned = [found.name for found in now.instances if found.name in starting and found.state == "MASTER"]
+    late = [] if args.cancel else _starting(now)
+    ready = not (args.cancel or _unserved(now, ordered=False) or now.addresses or late)
     if args.output != "text":
         print_json({"ready": ready, "progress": now})
     elif args.cancel:
@@ -115,7 +121,38 @@ def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView
             "order holds until `lvskeeper handover --cancel`",
             file=sys.stderr,
         )
-    return ExitStatus.TIMED_OUT if stuck else ExitStatus.OK
+    if returned:
+        print(
+            f"the peer has not started the resources of {in_words(returned)}, so this director is "
+            "master again; `lvskeeper status` on the peer shows why. The order holds until "
+            "`lvskeeper handover --cancel`",
+            file=sys.stderr,
+        )
+        return ExitStatus.REFUSED
+    return ExitStatus.TIMED_OUT if stuck or late else ExitStatus.OK
+
+
+def _starting(now: HandoverProgressView) -> list[str]:
+    return [
+        instance.name for instance in now.instances if instance.handover and instance.is_starting
+    ]
+
+
+def _wait_for_start(
+    client: Client, now: HandoverProgressView, names: list[str], limit: float, *, text: bool
+) -> HandoverProgressView:
+    """Wait until the peer has started the resources of *names*, or has given the role back."""
+    if text:
+        print(f"waiting until the peer has started the resources of {in_words(names)}", flush=True)
+    until = now.taken + limit
+    while now.taken < until and any(
+        instance.is_starting or (instance.state == "BACKUP" and not instance.master)
+        for instance in now.instances
+        if instance.name in names
+    ):
+        time.sleep(PAIR_POLL_INTERVAL)
+        now = client.get("/handover", HandoverProgressView)
+    return now
 
 
 def _unserved(now: HandoverProgressView, *, ordered: bool) -> list[str]:
@@ -140,7 +177,7 @@ def _pair_lines(now: HandoverProgressView, *, ready: bool) -> Iterator[str]:
         yield "this director has no virtual address: the machine can be rebooted"
         yield "to end the handover without a reboot: lvskeeper handover --cancel"
     else:
-        served = in_words([*_unserved(now, ordered=False), *now.addresses])
+        served = in_words([*_unserved(now, ordered=False), *_starting(now), *now.addresses])
         yield f"do not reboot this machine: no other director serves {served}"
 
 

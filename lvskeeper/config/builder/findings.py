@@ -24,7 +24,7 @@ _FIRM: Final = frozenset({"failover_pool"})
 _WATCHING: Final = frozenset({
     *COMMANDS, "script_user", "user", "notify_fifo", "vrrp_notify_fifo", "lvs_notify_fifo",
     "vrrp_script", "vrrp_track_process", "process", "track_file", "vrrp_track_file", "file",
-    "bfd_instance", "neighbor_ip", "path", "regex",
+    "bfd_instance", "neighbor_ip", "path", "regex", "vrrp_resource",
 })  # fmt: skip
 """Keywords without which a check, a tracker or a notification is lost, or works differently."""
 MAX_ERRORS: Final = 1000

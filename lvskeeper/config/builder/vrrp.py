@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
 _REQUIRED: Final = {
     "vrrp_script": ("script", 'script "/path/command"'),
+    "vrrp_resource": ("start_command", 'start_command "/path/command"'),
     "vrrp_track_process": ("process", "process /path/command"),
     "track_file": ("file", 'file "/path"'),
     "vrrp_track_file": ("file", 'file "/path"'),

@@ -308,7 +308,7 @@ class Code(Enum):
     EXPOSED_KEY = "LK0401", "Other users can read or write the file of a key."
     HMAC = "LK0402", "The keys of an auth_hmac block are invalid."
     SAME_VRID = "LK0403", "Two instances have the same interface, address family and VRID."
-    TWO_GROUPS = "LK0404", "An instance is in two sync groups."
+    TWO_GROUPS = "LK0404", "An instance is in two sync groups, or a resource is named twice."
     MEMBER_UNKNOWN = "LK0405", "An instance is used but not defined."
     NO_VRID = "LK0406", "An instance has no virtual_router_id."
     NO_INTERFACE = "LK0407", "An instance has neither an interface nor a unicast source address."
@@ -320,7 +320,7 @@ class Code(Enum):
     AUTHENTICATION = "LK0413", "The authentication is invalid, shortened or ignored."
     STRICT = "LK0414", "vrrp_strict conflicts with another keyword."
     EMPTY_PEERS = "LK0415", "A unicast_peer block is empty."
-    TRACK_UNKNOWN = "LK0416", "A tracked item is not defined."
+    TRACK_UNKNOWN = "LK0416", "A tracked item or a resource is not defined."
     GROUP_SIZE = (
         "LK0417",
         "A sync group has fewer than two instances.",
@@ -328,7 +328,7 @@ class Code(Enum):
     )
     UNUSED_TRACK = (
         "LK0418",
-        "An item is defined for tracking, but nothing tracks it.",
+        "An item for tracking or a resource is defined, but not used.",
         "Use it in a track block, or remove it.",
     )
     VIP_FAMILY = "LK0419", "A VIP has another address family than its instance."

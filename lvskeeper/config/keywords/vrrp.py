@@ -52,6 +52,16 @@ ROOT_BLOCKS: Final = (
         key="scripts",
     ),
     define.block(
+        "vrrp_resource",
+        "NAME",
+        "What runs on the master only, such as a service or the claim of a cloud's address. See "
+        "[resources.md](resources.md).",
+        read=readers.name,
+        min_words=2,
+        max_words=2,
+        key="resources",
+    ),
+    define.block(
         "vrrp_track_process",
         "NAME",
         "Track the number of processes with a given name.",
@@ -498,6 +508,11 @@ _TRACKS: Final = (
 )
 
 _NOTIFIES: Final = (
+    _entries(
+        "resources",
+        "Names of `vrrp_resource` blocks. They start in this order, and stop in the reverse one.",
+        vrrp_values.names,
+    ),
     define.command("notify_master", "Run when it becomes master."),
     define.command("notify_backup", "Run when it becomes backup."),
     define.command("notify_fault", "Run when it goes to FAULT."),
@@ -834,6 +849,42 @@ _GROUP: Final = (
     *_NOTIFIES,
 )
 
+_RESOURCE: Final = (
+    define.command("start_command", "A master runs it until it succeeds; required."),
+    define.command("check_command", "A master runs it regularly, and starts again if it fails."),
+    define.command("stop_command", "A director that is not master runs it until it succeeds."),
+    define.value(
+        "interval",
+        "SECONDS",
+        "Time between checks.",
+        vrrp_values.seconds(0.1, 86_400),
+        default="10",
+    ),
+    define.value(
+        "timeout",
+        "SECONDS",
+        "Time limit of each command, and of the wait for the peer's stop.",
+        vrrp_values.seconds(0.1, 3600),
+        default="30",
+    ),
+    define.value(
+        "attempts",
+        "N",
+        "Failed starts in a row after which the master is impaired.",
+        readers.integer(1, 1000),
+        default="3",
+    ),
+    Keyword(
+        "user",
+        "USER [GROUP]",
+        "User that runs the commands.",
+        readers.user,
+        min_words=2,
+        max_words=3,
+        default="script_user",
+    ),
+)
+
 _SCRIPT: Final = (
     Keyword(
         "script",
@@ -1044,6 +1095,7 @@ TABLES: Final = (
     ("auth_hmac", _HMAC),
     ("vrrp_sync_group", _GROUP),
     ("vrrp_script", _SCRIPT),
+    ("vrrp_resource", _RESOURCE),
     ("vrrp_track_process", _PROCESS),
     ("track_file", _FILE),
     ("vrrp_track_file", _FILE),

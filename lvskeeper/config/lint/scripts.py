@@ -23,6 +23,7 @@ class _Result(Enum):
 
     FAULT = "each instance that tracks it enters FAULT, on every director with this file"
     IMPAIRED = "each instance that tracks it is impaired"
+    NO_START = "the resource fails, and its master is impaired"
     FAILED = "it always counts as failed"
     UNTRACKED = UNTRACKED
     NO_CHECK = "the check has no result, and its real server keeps its state"
@@ -64,7 +65,9 @@ def _starts(
         argv, keyword = script.command["argv"], script.at.words[0]
         assert isinstance(argv, tuple)
         result = _Result.NO_CHECK if keyword == "misc_path" else _Result.NOT_RUN
-        if keyword == "script":
+        if keyword in {"start_command", "check_command"}:
+            result = _Result.NO_START
+        elif keyword == "script":
             result = tracked.get(argv, result)
         if (argv[0], who, result) in seen:
             continue

@@ -10,6 +10,7 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.lint.bfd import lint_bfd
 from lvskeeper.config.lint.checks import checked_files, checked_sessions
 from lvskeeper.config.lint.context import known_names, place
+from lvskeeper.config.lint.resources import lint_resources
 from lvskeeper.config.lint.tracked_services import lint_tracked_services
 from lvskeeper.config.lint.vrrp_advice import advise
 from lvskeeper.config.lint.vrrp_instance import RULES, VrrpSite, entries_of
@@ -66,6 +67,7 @@ def lint_vrrp(built: Built, vrrp: VrrpConfig) -> list[Diagnostic]:
         "track_bfd": checked_sessions(built.config.virtual_servers),
     })  # fmt: skip
     found += lint_tracked_services(built, origin)
+    found += lint_resources(origin)
     found += lint_bfd(vrrp, origin, sites)
     found += _static(origin)
     found += _garp_groups(vrrp, origin)

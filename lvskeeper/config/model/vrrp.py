@@ -125,6 +125,7 @@ class _Tracking(Block):
     track_process: tuple[Tracked, ...] = ()
     track_bfd: tuple[Tracked, ...] = ()
     track_virtual_server: tuple[Tracked, ...] = ()
+    resources: tuple[str, ...] = ()
     notify_master: Command | None = None
     notify_backup: Command | None = None
     notify_fault: Command | None = None
@@ -250,6 +251,20 @@ class VrrpScript(Block):
     fall: int = 1
     user: ScriptUser | None = None
     init_fail: bool = False
+
+
+@final
+class VrrpResource(Block):
+    """``vrrp_resource``. Times are in seconds."""
+
+    name: str
+    start_command: Command
+    check_command: Command | None = None
+    stop_command: Command | None = None
+    interval: float = 10.0
+    timeout: float = 30.0
+    attempts: int = 3
+    user: ScriptUser | None = None
 
 
 @final
@@ -383,6 +398,7 @@ BLOCKS: Final[dict[str, type[Block]]] = {
     "instances": VrrpInstance,
     "groups": SyncGroup,
     "scripts": VrrpScript,
+    "resources": VrrpResource,
     "processes": TrackProcess,
     "files": TrackFile,
     "bfd_instances": BfdInstance,

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
         TrackGroup,
         TrackProcess,
         VrrpInstance,
+        VrrpResource,
         VrrpScript,
     )
     from lvskeeper.config.model.vrrp_entries import AddressEntry, RouteEntry, RuleEntry
@@ -134,6 +135,7 @@ class VrrpConfig(Model, frozen=True):
     instances: "tuple[VrrpInstance, ...]" = ()
     groups: "tuple[SyncGroup, ...]" = ()
     scripts: "tuple[VrrpScript, ...]" = ()
+    resources: "tuple[VrrpResource, ...]" = ()
     processes: "tuple[TrackProcess, ...]" = ()
     files: "tuple[TrackFile, ...]" = ()
     bfd_instances: "tuple[BfdInstance, ...]" = ()

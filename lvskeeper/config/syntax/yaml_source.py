@@ -35,6 +35,7 @@ PLURALS: Final = {
     "vrrp_instances": "vrrp_instance",
     "vrrp_sync_groups": "vrrp_sync_group",
     "vrrp_scripts": "vrrp_script",
+    "vrrp_resources": "vrrp_resource",
     "vrrp_track_processes": "vrrp_track_process",
     "track_files": "track_file",
     "vrrp_track_files": "vrrp_track_file",

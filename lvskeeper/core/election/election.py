@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.fitness import Facts, Fall, Health, problem_of
 from lvskeeper.core.election.handover import Handover, Terms
-from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Inquiry
+from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Answered, Inquiry
 from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
 from lvskeeper.core.election.waits import Delay, Waiting
 from lvskeeper.core.vrrp.machine import effects as fx
@@ -34,7 +34,7 @@ from lvskeeper.core.vrrp.states import MUTE, State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
 from lvskeeper.core.vrrp.wire import readiness
-from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services
+from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Resources, Services
 from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
@@ -62,6 +62,10 @@ class _Seat:
         self.is_answered = False
         """Whether a machine has answered the last :class:`~.effects.ProbeAddress`."""
         self.fall: Final = Fall()
+        self.resources: Resources | None = None
+        self.published: Resources | None = None
+        self.problem = ""
+        """Why this instance alone should not replace a master that works."""
         self.basis: tuple[TrackingResult, Address] | None = None
         """The verdict and the source at its last review."""
 
@@ -132,6 +136,14 @@ class Election:
         """
         self._problems[part] = problem
         self._set_facts(self._facts._replace(problems=tuple(filter(None, self._problems.values()))))
+
+    def set_resources(self, key: InstanceKey, resources: Resources | None, problem: str) -> None:
+        """Note the *resources* of the unit of *key*, and its own reason as :meth:`set_problem`."""
+        for member in self._router.unit(key):
+            seat = self._seats[member.key]
+            if (resources, problem) != (seat.resources, seat.problem):
+                seat.resources, seat.problem = resources, problem
+                self._changed.add(member.key)
 
     def set_conntrack_full(self, *, is_full: bool) -> None:
         """Note whether the conntrack table is nearly full."""
@@ -314,6 +326,10 @@ class Election:
         """Ask the peers for their conditions, for a command or a stop."""
         return [*self._inquiry.query(keys, now, old_too=keys)]
 
+    def follow_peers(self, key: InstanceKey, now: float) -> list[out.Effect]:
+        """Ask the peers of *key*; they also send each change in the next seconds."""
+        return [*self._inquiry.query([key], now)]
+
     def query_services(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
         """Ask the peers and this director what they serve, for a command."""
         return [*self._inquiry.query_services(keys, now)]
@@ -323,6 +339,10 @@ class Election:
     def is_handed_over(self, key: InstanceKey) -> bool:
         """Return whether the instance *key* has an operator's order."""
         return key in self._seats and self._seats[key].handover is not None
+
+    def answers(self, key: InstanceKey, now: float) -> dict[Address, Answered]:
+        """Return the recent answers of the peers of *key*, by their sources."""
+        return self._inquiry.answers(key, now)
 
     def unanswered(
         self, keys: Iterable[InstanceKey], since: float, now: float
@@ -405,7 +425,8 @@ class Election:
     def _review_unit(self, members: tuple[Instance, ...], now: float) -> Iterator[out.Effect]:
         health, first = Health.of(members), members[0]
         evidence = self._watch.evidence.get(first.key) if self._watch else None
-        waits = [self._seats[member.key].waiting.reason(self._facts, now) for member in members]
+        seats = (self._seats[member.key] for member in members)
+        waits = [seat.waiting.reason(self._facts, now) or seat.problem for seat in seats]
         wait = next(filter(None, waits), "") or (evidence.findings.wait if evidence else "")
         order = self._seats[first.key].handover
         fallen = self._seats[first.key].fall.of(first, now)
@@ -430,10 +451,11 @@ class Election:
             is_new = (own, health.failures) != (self._own.get(key), seat.failures)
             self._own[key], seat.failures = own, health.failures
             seat.basis = member.tracking, member.source
-            if is_new:
-                self._is_published = False
-                if self._inquiry.is_followed(key, now):
-                    yield from self._inquiry.answer(key, self._answer(key), now)
+            self._is_published &= not is_new
+            is_new |= seat.resources != seat.published
+            seat.published = seat.resources
+            if is_new and self._inquiry.is_followed(key, now):
+                yield from self._inquiry.answer(key, self._answer(key), now)
             is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
             asks = own.able and (is_low or (own.waits and bool(wait)))
             _set_membership(self._active, key, is_member=asks)
@@ -483,6 +505,7 @@ class Election:
             condition=own,
             failures=readiness.shortened(seat.failures),
             excluded=tuple(sorted(seat.excluded))[: readiness.MAX_EXCLUDED],
+            resources=seat.resources,
         )
 
 

@@ -50,6 +50,7 @@ class FaultKind(Enum):
     PROCESS = "too few or too many processes"
     BFD = "BFD session down"
     REVERSED = "success counts as a failure, by `reverse`"
+    RESOURCE = "resource does not start"
     SERVICE = "a peer serves more virtual servers"
     GROUP = "member of sync group in fault"
     GROUP_IMPAIRED = "member of sync group impaired"
@@ -69,7 +70,7 @@ class FaultKind(Enum):
 
 IMPAIRMENTS: Final = frozenset({
     FaultKind.PARTLY_REFUSED, FaultKind.NO_IPV6, FaultKind.DIRECTOR, FaultKind.GROUP_IMPAIRED,
-    FaultKind.MUTE, FaultKind.SILENT_LINK, FaultKind.HANDOVER, FaultKind.NO_IP,
+    FaultKind.MUTE, FaultKind.SILENT_LINK, FaultKind.HANDOVER, FaultKind.NO_IP, FaultKind.RESOURCE,
 })  # fmt: skip
 """Faults that all routers may have at once, for example because of the same configuration.
 

@@ -50,12 +50,15 @@ from lvskeeper.core.vrrp.wire.validate import Peer, Rules
 from lvskeeper.daemon.compile import tracking
 from lvskeeper.daemon.compile.links import compile_watch
 from lvskeeper.daemon.compile.notify import fifos, mail, notify_timeout, script
+from lvskeeper.daemon.compile.resources import resources
 from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, route, rule
 from lvskeeper.daemon.specs import router as router_specs
 from lvskeeper.daemon.specs.common import ProcessClass
 
 DIRECTOR_TIMEOUT: Final = 20.0
 """Seconds that the router waits for a heartbeat of the IPVS process."""
+MAX_STOP_TIME: Final = 30.0
+"""Seconds for the resources at a stop; the unit allows 60 for all."""
 _MAC: Final = {4: bytes.fromhex("00005e000100"), 6: bytes.fromhex("00005e000200")}
 """RFC 5798 7.3; the VRID replaces the last byte."""
 
@@ -117,7 +120,15 @@ def compile_router(
         needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
     instances = tuple(_with_scripted_states(spec, vrrp))
-    return replace(spec, instances=instances, watch=compile_watch(cluster, node, spec))
+    used = tuple(resources(vrrp, defaults, compiler.keys))
+    stop_time = sum(config.spec.timeout for config in used if config.stop)
+    return replace(
+        spec,
+        instances=instances,
+        watch=compile_watch(cluster, node, spec),
+        resources=used,
+        stop_time=min(stop_time, MAX_STOP_TIME),
+    )
 
 
 def _with_scripted_states(

@@ -42,7 +42,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
 _PARTS: Final = frozenset(
     {
         "instances", "groups", "scripts", "files", "processes", "static_addresses",
-        "static_routes", "static_policies", "bfd_sessions",
+        "static_routes", "static_policies", "bfd_sessions", "resources", "stop_time",
     }
 )  # fmt: skip
 _SPEC: Final[dict[str, Meaning]] = {
@@ -103,6 +103,7 @@ def compare_router(old: RouterSpec | None, new: RouterSpec | None) -> list[Chang
         *_tracked("vrrp_script", before.scripts, after.scripts),
         *_tracked("track_file", before.files, after.files),
         *_tracked("vrrp_track_process", before.processes, after.processes),
+        *_resources(before, after),
         *_instances(before, after),
         *_groups(before, after),
     ]
@@ -175,6 +176,19 @@ def _tracked(words: str, old: Sequence[N], new: Sequence[N]) -> Iterator[Change]
             yield Change(text, Effect.IN_PLACE, "scripts")
     for name in before.keys() - after.keys():
         yield Change(f"{words} {name} ends", Effect.NOTHING, "scripts")
+
+
+def _resources(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
+    before, after = ({found.spec.name: found for found in spec.resources} for spec in (old, new))
+    for name, config in after.items():
+        if name not in before:
+            yield Change(f"resource {name} starts on the master", Effect.NOTHING, "scripts")
+        elif before[name] != config:
+            yield Change(f"resource {name} changes, and is checked", Effect.IN_PLACE, "scripts")
+    for name, config in before.items():
+        if name not in after:
+            effect = Effect.INTERRUPTS if config.stop else Effect.NOTHING
+            yield Change(f"resource {name} {'stops' if config.stop else 'ends'}", effect, "scripts")
 
 
 def _instances(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:

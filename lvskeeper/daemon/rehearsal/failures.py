@@ -6,13 +6,17 @@ from enum import Enum
 from math import inf
 from typing import Final, NamedTuple, assert_never, final
 
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackKind
 from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.simulation import Simulation
+from lvskeeper.daemon.specs.router import ResourceConfig
 
 RESTART_DELAY: Final = 0.1
 """Seconds from the death of the VRRP process until its successor sends priority 0 for it."""
+_RESOURCE: Final = Fault(FaultKind.RESOURCE)
 
 
 @final
@@ -23,6 +27,7 @@ class Kind(Enum):
     SERVICE = "{node} cannot reach the real servers of {name}"
     SERVERS = "{node} cannot reach the real servers"
     """The real servers of virtual servers that no instance tracks."""
+    START = "resource {name} does not start on {node}"
     LINK = "{name} of {node} loses its link"
     SILENT_LINK = "{name} of {node} keeps its carrier, but passes no packets"
     POWER = "{node} loses power"
@@ -63,6 +68,8 @@ class Failure(NamedTuple):
             return False
         if self.kind is Kind.SILENT_LINK:
             return self.name in member.needed_links
+        if self.kind is Kind.START:
+            return any(config.spec.name == self.name for config in member.resources)
         if self.track is None:
             return True
         return bool(self.track_of(member)) or (self.kind is Kind.LINK and self.name in member.links)
@@ -93,6 +100,8 @@ def _failures_of_node(part: Partition, node: Node) -> Iterator[Failure]:
             yield Failure(
                 Kind.SERVICE if kind is TrackKind.SERVICE else Kind.TRACK, (node,), name, kind
             )
+    for name in dict.fromkeys(found.spec.name for member in members for found in member.resources):
+        yield Failure(Kind.START, (node,), name)
     serves = any(address_set.services(node) for address_set in part.sets)
     if serves and not any(member.config.spec.services for member in members):
         yield Failure(Kind.SERVERS, (node,))
@@ -114,6 +123,8 @@ def fail(failure: Failure, part: Partition, simulation: Simulation) -> None:
                 simulation.set_status(other, track.id, status_of(track, failed=True))
         case Kind.SERVERS:
             pass
+        case Kind.START:
+            _give_way(failure, simulation)
         case Kind.LINK:
             watchers = [*simulation.watchers(node, failure.name)]
             simulation.set_link(node, failure.name, up=False)
@@ -144,6 +155,8 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
         case Kind.TRACK | Kind.SERVICE:
             for _, other, track in _notices(failure, part):
                 simulation.set_status(other, track.id, status_of(track, failed=False))
+        case Kind.START:
+            simulation.give(node, _resource(failure).holder, ev.Healed(_RESOURCE))
         case Kind.LINK:
             simulation.set_link(node, failure.name, up=True)
         case Kind.SILENT_LINK:
@@ -154,6 +167,18 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
             pass
         case _:
             assert_never(failure.kind)
+
+
+def _resource(failure: Failure) -> ResourceConfig:
+    return next(found for found in failure.nodes[0].spec.resources if found.spec.name == failure.name)
+
+
+def _give_way(failure: Failure, simulation: Simulation) -> None:
+    """Let the resource end on a master, which then fails to start it again."""
+    config = _resource(failure)
+    if any(map(failure.disables, simulation.holds)):
+        simulation.wait(config.spec.has_check * config.spec.interval + config.spec.time_to_give_way)
+        simulation.give(failure.nodes[0], config.holder, ev.Faulted(_RESOURCE))
 
 
 def _fall_silent(node: Node, link: str, part: Partition, simulation: Simulation) -> None:

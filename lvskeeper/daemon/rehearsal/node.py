@@ -14,7 +14,7 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.compile.links import units_of
 from lvskeeper.daemon.compile.router import compile_router, written_tracks
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
-from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, RouterSpec
+from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, ResourceConfig, RouterSpec
 from lvskeeper.units import Address
 
 SCRIPT_RESULT_DELAY: Final = 0.02
@@ -120,6 +120,12 @@ class Member(NamedTuple):
     def tracks(self) -> tuple[Track, ...]:
         """What it and its group track according to the file, also where that has no effect."""
         return self.node.written[self.name]
+
+    @property
+    def resources(self) -> list[ResourceConfig]:
+        """The resources that follow it or its sync group."""
+        unit = self.node.units[self.config.spec.key].members
+        return [config for config in self.node.spec.resources if config.holder in unit]
 
     @property
     def links(self) -> set[str]:

@@ -174,6 +174,10 @@ class Simulation:
             for node, (key, event) in watching.beat(self.down, end):
                 self._input(node, self.routers[node].on(key, event, end))
 
+    def give(self, node: Node, key: "InstanceKey", event: ev.Event) -> None:
+        """Let *event* happen to an instance of *node*."""
+        self._input(node, self.routers[node].on(key, event, self._now))
+
     def set_status(self, node: Node, track: TrackId, status: Status) -> None:
         """Give a tracked object of *node* a new status."""
         self._input(node, self.routers[node].on_status(track, status, self._now))

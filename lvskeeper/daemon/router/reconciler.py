@@ -23,6 +23,7 @@ from lvskeeper.daemon.router.handover.orders import HandoverOrders
 from lvskeeper.daemon.router.links.silent_links import SilentLinks
 from lvskeeper.daemon.router.reports.effect_log import EffectLog
 from lvskeeper.daemon.router.reports.notifications import Notifications
+from lvskeeper.daemon.router.resources import Resources
 from lvskeeper.daemon.router.scheduling import Scheduling
 from lvskeeper.daemon.router.tracking.bfd_sessions import BfdSessions
 from lvskeeper.daemon.router.tracking.script_hosts import ScriptHosts
@@ -57,6 +58,7 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         BfdSessions(shared, bfd),
         ServiceTracking(shared),
         SilentLinks(shared),
+        Resources(shared),  # at a stop, they end before the peer is asked to take over
         inquiry,
         HandoverOrders(shared, inquiry),
         Notifications(shared),

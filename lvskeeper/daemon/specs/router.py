@@ -9,9 +9,11 @@ from typing import final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.resources.resource import ResourceSpec
 from lvskeeper.core.vrrp.links.spec import WatchSpec
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
+from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.core.vrrp.wire.packet import LOCAL_TTL
 from lvskeeper.core.vrrp.wire.validate import Rules
@@ -133,6 +135,18 @@ class TrackedScript(Struct, frozen=True):
 
 
 @final
+class ResourceConfig(Struct, frozen=True):
+    """A ``vrrp_resource``."""
+
+    spec: ResourceSpec
+    holder: InstanceKey
+    """The instance that it follows; the same one for all resources of a sync group."""
+    start: Script
+    check: Script | None = None
+    stop: Script | None = None
+
+
+@final
 class TrackedFile(Struct, frozen=True):
     """A ``track_file``: the integer in a file."""
 
@@ -231,3 +245,6 @@ class RouterSpec(Struct, frozen=True):
     needs_orders: bool = False
     """Whether a backup needs its master's connections, and its orders, before it preempts."""
     watch: WatchConfig | None = None
+    resources: tuple[ResourceConfig, ...] = ()
+    stop_time: float = 0.0
+    """Seconds that a stop of the router gives the resources."""

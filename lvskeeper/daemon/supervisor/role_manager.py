@@ -48,6 +48,13 @@ STOP_TIMEOUT: Final = 20.0
 
 
 @final
+class _StopTime(msgspec.Struct, frozen=True):
+    """All that the supervisor reads of the router's spec."""
+
+    stop_time: float = 0.0
+
+
+@final
 class RoleSlot(Struct):
     """A role's current process and its configuration."""
 
@@ -140,6 +147,8 @@ class RoleManager:
         return Stopped(kept=False, left=(reason,))
 
     async def _stop_once(self, slot: RoleSlot, spec: msgspec.Raw, *, remove: bool) -> Stopped:
+        is_router = slot is self.router and spec != NOTHING
+        more = msgspec.json.decode(spec, type=_StopTime).stop_time if is_router else 0.0
         role = await self.ensure_running(slot)
         try:
             if slot is self.director and remove and spec != NOTHING and not role.configured:
@@ -147,7 +156,7 @@ class RoleManager:
                 # entries, and the state files may lack some of them.
                 await role.command(Apply(0, spec), STOP_TIMEOUT)
             slot.role = None  # after the wait, or a cancelled reload would lose the process
-            answer = await role.command(Stop(remove), STOP_TIMEOUT)
+            answer = await role.command(Stop(remove), STOP_TIMEOUT + more)
         except OSError:
             slot.role = None
             role.kill()

@@ -418,6 +418,7 @@ def catalogue() -> tuple[type[Event], ...]:
     import lvskeeper.observe.events.operator
     import lvskeeper.observe.events.programs
     import lvskeeper.observe.events.redispatch
+    import lvskeeper.observe.events.resources
     import lvskeeper.observe.events.state_sync
     import lvskeeper.observe.events.syn_cookies
     import lvskeeper.observe.events.vips

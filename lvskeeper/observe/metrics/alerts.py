@@ -142,6 +142,11 @@ ALERTS: Final = (
         "Run `lvskeeper explain instance NAME` to see each impairment and how to correct it.",
     ),
     Alert(
+        "LvskeeperResourceFails", "lvskeeper_vrrp_resource_failures > 0", "30s", "warning",
+        "The start or the stop of resource {{ $labels.resource }} fails.",
+        "Run `lvskeeper explain instance NAME` to see the output of the command.",
+    ),
+    Alert(
         "LvskeeperFlapping", "increase(lvskeeper_vrrp_became_master_total[15m]) > 3", "0s",
         "warning",
         "VRRP instance {{ $labels.vrrp_instance }} became MASTER more than 3 times in 15 minutes.",

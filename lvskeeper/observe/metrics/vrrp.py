@@ -6,7 +6,7 @@ from typing import Final
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample
 from lvskeeper.observe.status.kernel_state import placed_addresses
-from lvskeeper.observe.views.router import InstanceView
+from lvskeeper.observe.views.router import InstanceView, ResourceView
 
 STATES: Final = tuple(state.value for state in State)
 
@@ -112,7 +112,27 @@ def _gauge(name: str, text: str, value: Callable[[InstanceView], float | None]) 
     return Metric(f"lvskeeper_vrrp_{name}", text, _I, _each(value))
 
 
+def _of_resources(name: str, meaning: str, value: Callable[[ResourceView], float]) -> Metric:
+    def samples(facts: Facts) -> Iterable[Sample]:
+        router = facts.snapshot.router
+        for instance in router.instances if router else ():
+            for resource in instance.resources:
+                yield (instance.name, resource.name), float(value(resource))
+
+    return Metric(
+        f"lvskeeper_vrrp_resource_{name}", meaning, ("vrrp_instance", "resource"), samples
+    )
+
+
 VRRP_METRICS: Final = (
+    _of_resources(
+        "started",
+        "1 while this director has started the resource, and no check has failed since.",
+        lambda resource: resource.state == "started",
+    ),
+    _of_resources(
+        "failures", "Failed starts or stops in a row.", lambda resource: resource.failures
+    ),
     Metric(
         "lvskeeper_vrrp_info",
         "1 for each VRRP instance; the labels describe it.",

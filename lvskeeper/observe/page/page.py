@@ -13,6 +13,7 @@ from lvskeeper.observe.status import text
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import is_bad, verdict
 from lvskeeper.observe.status.text_bfd import bfd_section
+from lvskeeper.observe.status.text_resources import resource_section
 from lvskeeper.observe.status.text_table import Rows, Section, format_age
 from lvskeeper.observe.views.snapshot import Snapshot
 
@@ -79,6 +80,7 @@ def _tables(snapshot: Snapshot) -> Iterator[Section]:
         for row, instance in zip(vrrp.rows, instances, strict=True)
     ]
     yield Section(vrrp.title, (*vrrp.head, "WHY"), rows, vrrp.age)
+    yield resource_section(snapshot, now)
     yield from (make(snapshot, now) for make in (bfd_section, text.override_section))
     refused = text.access_section(snapshot, now)
     rows = [row for row in refused.rows if row[1] != "0"]

@@ -8,6 +8,7 @@ from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.handover_text import order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
+from lvskeeper.observe.status.text_resources import resource_reasons
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 from lvskeeper.units import CONTROL
@@ -36,6 +37,7 @@ CURES: Final = {
     FaultKind.PROCESS: "as many processes run as the tracker requires",
     FaultKind.BFD: "the BFD session is up; `lvskeeper explain bfd NAME` shows why it is not",
     FaultKind.REVERSED: "what it tracks fails, or `reverse` is removed",
+    FaultKind.RESOURCE: "its start succeeds here, or on the next master",
     FaultKind.SERVICE: "this director has the quorum again, or no peer can serve more",
     FaultKind.GROUP: "the other members of the sync group have no fault",
     FaultKind.GROUP_IMPAIRED: "the other members of the sync group have no impairment",
@@ -77,6 +79,7 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
         *([Reason(instance.moving)] if instance.moving else []),
         *(Reason(f"{track.name}: {track.decision}") for track in instance.tracks if track.decision),
         *_failed_scripts(instance),
+        *resource_reasons(instance, delay),
         *map(Reason, (*instance.order_notes, *instance.link_notes)),
         *(
             Reason(

@@ -36,6 +36,10 @@ _SERVICE: Final = "Run `lvskeeper explain vs {}`."
 _SERVER: Final = "Repair the server; `lvskeeper explain rs {}` has the details."
 _DOCTOR: Final = "Run `lvskeeper doctor` on each director."
 _RETRIES: Final = "Remove the cause; lvskeeper tries again by itself."
+_TRY_AGAIN: Final = (
+    "Read `lvskeeper events -e resource_failed`, and repair the cause. Then run "
+    "`lvskeeper restart` here, or try it with `lvskeeper handover --force` on the master."
+)
 _NO_REACTION: Final = "The kernel keeps forwarding, but this process reacts to no failure."
 _OTHERS: Final = "New clients go to the other real servers, if any are up."
 _MAY_FAIL: Final = "Clients that need this may fail."
@@ -77,6 +81,20 @@ class ProblemKind(_Facts, Enum):
     NOTIFY_FAILED = (
         Cost.RISK, "If the script moves an address or starts a service, clients are not served.",
         "Read its output in `lvskeeper events -e script_failed`, and run it by hand.",
+    )  # fmt: skip
+    RESOURCE_FAILS = (
+        Cost.OUTAGE, "Clients that need it are not served; lvskeeper keeps trying.",
+        "Repair it; `lvskeeper explain instance {}` has the output of the command.",
+        "ResourceFails",
+    )  # fmt: skip
+    RESOURCE_STAYS = (
+        Cost.RISK, "It may run on two directors; lvskeeper keeps trying.",
+        "Stop it by hand; `lvskeeper explain instance {}` has the output of the command.",
+        "ResourceFails",
+    )  # fmt: skip
+    RESOURCE_GAVE_WAY = (
+        Cost.RISK, "If this director must take over, it may fail again.",
+        _TRY_AGAIN,
     )  # fmt: skip
     SILENT_LINK = (
         Cost.RISK, "The director whose link fails cannot serve clients.", _DOCTOR, "SilentLink",

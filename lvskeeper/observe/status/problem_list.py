@@ -6,6 +6,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.resources.resource import Phase
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.events.health import ChecksLate
 from lvskeeper.observe.status.causes import causes
@@ -94,6 +95,7 @@ def _problems(snapshot: Snapshot) -> Iterator[ProblemEntry]:
     yield from _of_processes(snapshot)
     yield from map(_of_addresses, misplaced_addresses(snapshot))
     for instance in snapshot.router.instances if snapshot.router else ():
+        yield from _of_resources(instance)
         yield from _of_instance(instance)
     yield from (_of_refusal(refusal, snapshot) for refusal in snapshot.refusals)
     if snapshot.director:
@@ -164,6 +166,20 @@ def _of_instance(instance: InstanceView) -> Iterator[ProblemEntry]:
             yield ProblemEntry(
                 Kind.TRACKER_FAILS, name, f"{text} {instance.priority}", track.failure
             )
+
+
+def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
+    for resource in instance.resources:
+        who, lasted = f"resource {resource.name} of {instance.name}", resource.for_seconds
+        if resource.state == Phase.STARTING.value and resource.failures:
+            kind, text = Kind.RESOURCE_FAILS, f"{who} does not start"
+        elif resource.state == Phase.STOPPING.value and resource.failures:
+            kind, text = Kind.RESOURCE_STAYS, f"{who} does not stop"
+        elif resource.gave_way:
+            kind, text = Kind.RESOURCE_GAVE_WAY, f"{who} has failed to start here"
+        else:
+            continue
+        yield ProblemEntry(kind, instance.name, text, resource.failure, lasted)
 
 
 def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:

@@ -17,6 +17,7 @@ from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import difference_lines, director_lines
+from lvskeeper.observe.status.text_resources import resource_section
 from lvskeeper.observe.status.text_table import Rows, Section, count, format_age, in_words
 from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.observe.views.director import (
@@ -44,6 +45,8 @@ def render_status(
     router, director = snapshot.router, snapshot.director
     if router is not None or snapshot.problem_of("router") is not None:
         parts.append(str(vrrp_section(snapshot, now, wide=wide)))
+    if (resources := resource_section(snapshot, now)).rows:
+        parts.append(str(resources))
     if snapshot.bfd is not None or snapshot.problem_of("bfd") is not None:
         parts.append(str(bfd_section(snapshot, now, wide=wide)))
     if director is None or director.virtual_servers or router is None:
@@ -534,6 +537,7 @@ SECTIONS: Final[dict[str, Callable[..., Section]]] = {
     "vs": virtual_section,
     "rs": server_section,
     "vrrp": vrrp_section,
+    "resources": resource_section,
     "bfd": bfd_section,
     "checks": check_section,
     "overrides": override_section,

@@ -425,6 +425,8 @@ class HandedInstance(Struct, frozen=True):
     """The address of the other router whose adverts arrive."""
     handover: HandoverView | None
     master_down: float
+    is_starting: bool = False
+    """Whether that master has resources, and has not started all of them yet."""
 
 
 @final

@@ -48,7 +48,8 @@ SHOWN: Final = {
     "master_priority master_age contention contention_for group waits addresses held announced "
     "tracks peers counters devices networks accepts impairments fast ended_sessions moving "
     "interfaces excluded dummy_devices up_seconds restrained handover lacks_adverts link_notes "
-    "order_notes lowered_by fault_kinds claims",
+    "order_notes lowered_by fault_kinds claims resources",
+    "ResourceView": "name state for_seconds failures failure waits_for_peer gave_way",
     "TermView": "name value",
     "TrackView": "name well weight reverse value decision failure impairs",
     "PeerView": "address priority adverts age",

@@ -49,6 +49,24 @@ class TrackView(Struct, frozen=True):
 
 
 @final
+class ResourceView(Struct, frozen=True):
+    """A ``vrrp_resource`` on this director."""
+
+    name: str
+    state: str
+    """started, starting, stopped or stopping; unknown until there is a master."""
+    for_seconds: float
+    failures: int
+    """Failed attempts in a row."""
+    failure: str = ""
+    """The last command that has failed, and how."""
+    output: str = ""
+    waits_for_peer: bool = False
+    gave_way: bool = False
+    """Whether its start has failed so often that other directors are preferred."""
+
+
+@final
 class CountersView(Struct, frozen=True):
     """Counters of an instance and its addresses."""
 
@@ -160,6 +178,8 @@ class InstanceView(Struct, frozen=True):
     """The name of the ``FaultKind`` for each text in ``faults`` and ``impairments``."""
     claims: tuple[str, ...] = ()
     """The addresses of a master for which another machine answers too, each with its MAC."""
+    resources: tuple[ResourceView, ...] = ()
+    """One member of a sync group has all resources of the group."""
 
     @property
     def advertising(self) -> list[PeerView]:

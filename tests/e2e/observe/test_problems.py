@@ -86,7 +86,7 @@ def start_with_prometheus(site, folder):
         add(director, f"global_defs {{\nweb_listen 0.0.0.0:9650\nweb_allow {PROMETHEUS}\n}}\n")
         director.daemon.start()
     wait_until(lambda: site.holders() == site.directors[:1])
-    # Its own link is never the one that fails.
+    # Prometheus has links of its own, which never fail.
     for director in site.directors:
         near, far = f"10.9.{director.number}.1", f"10.9.{director.number}.2"
         link = f"watch{director.number}"
@@ -125,7 +125,7 @@ def wait_for_alert(alerts, name):
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(4 * ALERT_TIMEOUT)
 @pytest.mark.skipif(shutil.which("prometheus") is None, reason="apt-get install prometheus")
 class TestPrometheus:
     def test_a_dead_program_is_critical_when_it_is_dead_on_both(self, tmp_path):

@@ -8,9 +8,18 @@ from socket import AF_INET6
 
 import pytest
 from support.kernel.toa import NEEDS_PROGRAMS, place
-from support.networks.fullnat_net import DIRECTOR, PORT, SERVER, SERVER4, SERVER6, Network, namespace, run
-from support.waiting import LIMIT
+from support.networks.fullnat_net import (
+    DIRECTOR,
+    PORT,
+    SERVER,
+    SERVER4,
+    SERVER6,
+    Network,
+    namespace,
+    run,
+)
 from support.traffic.handshake import FORK, USUAL, Handshake, mac_address, toa
+from support.waiting import LIMIT
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.toa_server import disable, enable, status

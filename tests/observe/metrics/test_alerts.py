@@ -187,6 +187,7 @@ CAUSES = {
     "SilentLink": ('interface="eth0"', {"vrrp_link_silent": (OFF, ON)}),
     "InstanceFault": (INSTANCE, {'vrrp_state{state="FAULT"': (OFF, ON)}),
     "InstanceImpaired": (INSTANCE, {"vrrp_impairments": (OFF, ON)}),
+    "ResourceFails": ('resource="cloud"', {"vrrp_resource_failures": (OFF, ON)}),
     "Flapping": (INSTANCE, {"vrrp_became_master_total": ("0x60 1x20", RISING)}),
     "Late": (INSTANCE, {"vrrp_late_total": ("0x60 1x20", RISING)}),
     "NoPeer": (INSTANCE, {

@@ -190,6 +190,7 @@ class CurrentDaemon(Daemon):
         self._end_tasks()
         await self._reconciler.prepare_stop()
         self.close()
+        await self._reconciler.finish()
 
     def close(self):
         self._end_tasks()

@@ -48,6 +48,11 @@ NETWORKS = [
     Setup(pings=False, layout="two"),
     Setup(pings=False, traffic=False),
 ]
+RESOURCES = [
+    Setup(resources=("address check",)),
+    Setup(resources=("disk stop", "program check stop"), layout="group", watch=True),
+    Setup(resources=("program check stop",), resource_time=3.0, lines="nopreempt"),
+]
 SETUPS = [
     *FILES,
     *(replace(setup, watch=True) for setup in FILES + NETWORKS),
@@ -58,6 +63,7 @@ SETUPS = [
     Setup(waits=True, watch=True, layout="group"),
     Setup(versions=(CURRENT, KEEPALIVED)),
     Setup(versions=(KEEPALIVED, CURRENT), watch=True),
+    *RESOURCES,
 ]
 THOROUGH = [
     *(FILES[number] for number in (0, 1, 3, 9)),

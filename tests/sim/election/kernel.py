@@ -1,11 +1,15 @@
 """The kernel of a simulated machine: the sockets and files that the router's code opens."""
 
+import asyncio
+import contextlib
 from collections import deque
 from contextvars import ContextVar
 from functools import cache
 from types import SimpleNamespace
 
 from sim.election.network import ADVERT, DATAGRAM, FRAME, FRONT, HOST, LINKS, OUT, PING, address
+
+from lvskeeper.daemon.scripts.runner import ScriptResult
 
 DAEMON = ContextVar("daemon")
 """The daemon whose code runs."""
@@ -163,6 +167,38 @@ class RunFile(Socket):
         self.machine.saved = self._kind(kernel="", **fields)
 
 
+class Commands:
+    """The commands of resources. Each takes a time, and succeeds unless the machine says so."""
+
+    def __init__(self):
+        self.machine = DAEMON.get().machine
+
+    def prepare(self):
+        pass
+
+    async def close(self):
+        pass
+
+    async def run(self, _script, limit, facts, *, stop, **_):
+        machine, action, name = self.machine, facts["action"], facts["resource"]
+        network, began = machine.network, machine.network.loop.time()
+        seconds, works = machine.commands.get(action, (machine.setup.resource_time, True))
+        if action == "start" and works:
+            machine.runs.add(name)
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(stop.wait(), min(seconds, limit))
+        machine.calls.append((action, name, began, network.loop.time()))
+        if stop.is_set() or seconds > limit:
+            return ScriptResult(-15, timed_out=True)
+        if action == "start" and works:
+            network.last_caller[name] = machine
+        elif action == "stop" and works:
+            machine.runs.discard(name)
+        elif action == "check":
+            works &= name in machine.runs and network.last_caller.get(name) is machine
+        return ScriptResult(int(not works))
+
+
 @cache
 def link_of(target):
     return next((link for link in LINKS if address(link, 0)[:3] == target[:3]), None)
@@ -195,6 +231,7 @@ STAND_INS = SimpleNamespace(
     recent_neighbours=recent_neighbours,
     read_token=lambda _: TOKEN,
     KernelFile=RunFile,
+    ScriptRunner=Commands,
     is_nearly_full=lambda: False,
     suspended_time=lambda: 0.0,
 )

@@ -22,6 +22,9 @@ class Machine:
         self.daemon = self.saved = self.left_at = None
         self.holds = set()
         self.takeovers, self.events = [], []
+        self.runs, self.calls = set(), []
+        self.commands = {}
+        """By the action of a resource: its seconds, and whether it succeeds."""
 
     def __repr__(self):
         return self.name
@@ -42,6 +45,7 @@ class Machine:
             daemon.call(daemon.close)
         self.on, self.saved, self.knows_neighbours = False, None, False
         self.holds.clear()
+        self.runs.clear()
 
     async def stop(self):
         if daemon := self.daemon:

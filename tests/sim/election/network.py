@@ -53,7 +53,7 @@ class Network:
 
     def __init__(self, loop, *, cloud=False, gateway=True, pings=True):
         self.loop, self.cloud, self.has_gateway, self.pings = loop, cloud, gateway, pings
-        self.has_replies = True
+        self.has_replies, self.last_caller = True, {}
         self.machines, self._arrival = [], 0.0
         self.gateway, self.host = (Port(FRONT, address(FRONT, it)) for it in (GATEWAY, HOST))
         self.server = Port(BACK, address(BACK, GATEWAY))

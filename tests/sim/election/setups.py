@@ -40,6 +40,9 @@ class Setup:
     traffic: bool = True
     versions: tuple = (CURRENT,) * 3
     lower_address: bool = False
+    resources: tuple = ()
+    """The name of each resource, and its commands beside the start."""
+    resource_time: float = 0.1
 
     def __str__(self):
         changed = (f"{k}={v!r}" for k, v in vars(self).items() if v != getattr(Setup, k))
@@ -57,7 +60,7 @@ class Setup:
     def plain(self):
         """The same without our additions."""
         weight = "0" if self.weight == "impaired" else self.weight
-        return replace(self, watch=False, waits=False, weight=weight)
+        return replace(self, watch=False, waits=False, weight=weight, resources=())
 
     def text(self, number):
         track = f"track_script {{\napp weight {self.weight}\n}}\n"
@@ -67,6 +70,10 @@ class Setup:
             text = "virtual_server 192.0.2.100 80 {\nprotocol TCP\nlb_algo rr\nlb_kind DR\n"
             text += "real_server 192.0.2.21 80 {\nTCP_CHECK {\n}\n}\n}\n"
         track += "track_interface {\nport\n}\n" * self.bridge
+        for name, *more in map(str.split, self.resources):
+            commands = "".join(f'{action}_command "/bin/true"\n' for action in ("start", *more))
+            text += f"vrrp_resource {name} {{\n{commands}timeout 5\n}}\n"
+            track += f"resources {{\n{name}\n}}\n"
         if self.layout == "group":
             text += self._instance(number, FRONT, [FRONT]) + self._instance(number, BACK, [BACK])
             text += f"vrrp_sync_group both {{\ngroup {{\nfront\nback\n}}\n{track}}}\n"

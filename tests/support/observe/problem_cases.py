@@ -14,7 +14,7 @@ from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.views import director as ipvs
 from lvskeeper.observe.views.nodes import ClusterSummary, DifferenceView
-from lvskeeper.observe.views.router import BfdSessionView, BfdView, LinkView
+from lvskeeper.observe.views.router import BfdSessionView, BfdView, LinkView, ResourceView
 from lvskeeper.observe.views.snapshot import Problem, RoleView
 
 SERVERS = "198.51.100.1:8080", "198.51.100.2:8080"
@@ -77,6 +77,10 @@ def rival_stays(it):
 def with_instance(snapshot, **changes):
     (instance,) = snapshot.router.instances
     return with_router(snapshot, instances=(replace(instance, **changes),))
+
+
+def with_resource(snapshot, state, *failure, **more):
+    return with_instance(snapshot, resources=(ResourceView("cloud", state, 9, *failure, **more),))
 
 
 def with_router(snapshot, **changes):
@@ -156,6 +160,9 @@ def cases():
         Kind.TRACKER_FAILS: with_instance(lowered, tracks=(replace(track, failure="status 1"),)),
         Kind.TAKEOVER_HELD: with_instance(backup, restrained="its checks cannot run"),
         Kind.NOTIFY_FAILED: with_router(master, refusals=refusal(part="one", keyword=ipvs.NOTIFY)),
+        Kind.RESOURCE_FAILS: with_resource(master, "starting", 2, "start: exit status 1"),
+        Kind.RESOURCE_STAYS: with_resource(backup, "stopping", 2, "stop: exit status 1"),
+        Kind.RESOURCE_GAVE_WAY: with_resource(backup, "stopped", 0, gave_way=True),
         Kind.SILENT_LINK: with_silent_link(master),
         Kind.ADVERTS_MISSING: with_router(
             with_instance(backup, lacks_adverts=True),

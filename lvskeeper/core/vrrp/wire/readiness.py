@@ -51,6 +51,21 @@ class Services(Struct, frozen=True, array_like=True):
 
 
 @final
+class Resources(Struct, frozen=True, array_like=True):
+    """The state of the ``vrrp_resource`` blocks of an instance or its sync group."""
+
+    started: bool
+    work: bool
+    """Whether their checks have also passed."""
+    failing: bool
+    """Whether the director is impaired because one does not start."""
+    occupied: bool
+    """Whether a new master should wait, because one may still run."""
+    starts: int
+    """How many start commands have ended."""
+
+
+@final
 class Answer(Struct, frozen=True, array_like=True):
     """The state of one instance on the director *name*."""
 
@@ -70,6 +85,8 @@ class Answer(Struct, frozen=True, array_like=True):
     """The tracked objects that lower its priority."""
     excluded: tuple[int, ...] = ()
     """Some of its addresses that adverts do not list, by :func:`numbers_of`."""
+    resources: Resources | None = None
+    """``None`` if it has none; all members of a sync group have the same."""
 
 
 def shortened(text: str) -> str:

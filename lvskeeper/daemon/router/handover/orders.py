@@ -222,6 +222,8 @@ class HandoverOrders(Component):
             order = self._order_of[key].view(now) if key in self._order_of else None
             master = format_address(other[0]) if other else ""
             down = self._instances.machines[key].master_down
-            instances.append(HandedInstance(runtime.name, state.value, master, order, down))
+            last = self._election.answers(key, now).get(other[0]) if other else None
+            starts = bool(last and last.answer.resources and not last.answer.resources.started)
+            instances.append(HandedInstance(runtime.name, state.value, master, order, down, starts))
         first = next(filter(None, (instance.handover for instance in instances)), None)
         return HandoverProgressView(now, first, (), 0, 0, tuple(instances), notes)

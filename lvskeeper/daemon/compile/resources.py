@@ -1,0 +1,32 @@
+"""Turns the configuration model into the router's spec: resources."""
+
+from collections.abc import Iterator, Mapping
+
+from lvskeeper.config.model.base import ScriptDefaults
+from lvskeeper.config.model.vrrp_config import VrrpConfig
+from lvskeeper.core.resources.resource import ResourceSpec
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.daemon.compile.notify import script
+from lvskeeper.daemon.specs.router import ResourceConfig
+
+
+def resources(
+    vrrp: VrrpConfig, defaults: ScriptDefaults, keys: Mapping[str, InstanceKey]
+) -> Iterator[ResourceConfig]:
+    """Yield the used resources in the order of their start: a group's come after its members'."""
+    leaders = {name: min(group.group) for group in vrrp.groups for name in group.group}
+    users = [(instance.name, instance.resources) for instance in vrrp.instances]
+    users += ((group.group[0], group.resources) for group in vrrp.groups if group.group)
+    unused = {block.name: block for block in vrrp.resources}
+    for user, names in users:
+        for block in filter(None, (unused.pop(name, None) for name in names)):
+            who = defaults.with_user(block.user)
+            start, check, stop = (
+                script(command, who)
+                for command in (block.start_command, block.check_command, block.stop_command)
+            )
+            assert start is not None
+            spec = ResourceSpec(
+                block.name, bool(check), bool(stop), block.interval, block.timeout, block.attempts
+            )
+            yield ResourceConfig(spec, keys[leaders.get(user, user)], start, check, stop)

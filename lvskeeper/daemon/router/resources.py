@@ -1,0 +1,256 @@
+"""Runs the commands of each ``vrrp_resource``; :mod:`lvskeeper.core.resources.chain` decides."""
+
+import asyncio
+import contextlib
+from math import inf
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from lvskeeper.core.election.inquiry import QUESTION_INTERVAL
+from lvskeeper.core.resources.chain import Chain, Mark, Peer, Role, Step
+from lvskeeper.core.resources.resource import FIRST_PAUSE, Action, Phase, Resource
+from lvskeeper.core.vrrp.machine import effects as fx
+from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.types import InstanceKey
+from lvskeeper.core.vrrp.wire import peer_message as wire
+from lvskeeper.daemon.notify.script_events import how_it_failed
+from lvskeeper.daemon.notify.script_queue import ScriptOutcome, outcome_of
+from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shared
+from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
+from lvskeeper.daemon.scripts.host import RunOptions
+from lvskeeper.daemon.specs.router import ResourceConfig, RouterSpec
+from lvskeeper.observe.events import resources as events
+from lvskeeper.observe.views.router import InstanceView, ResourceView
+from lvskeeper.typing_compat import override
+from lvskeeper.units import Address, format_duration
+
+
+@final
+class _Unit:
+    """The chain of an instance or a sync group, and what the election knows of it."""
+
+    def __init__(self, now: float) -> None:
+        self.chain: Final = Chain(now)
+        self.fault: Fault | None = None
+        self.queried_at = self.blocked_until = -inf
+
+
+@final
+class Resources(Component):
+    """Keeps the resources started on a master, and stopped elsewhere."""
+
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared)
+        self._scripts: Final = shared.scripts
+        self._spec = RouterSpec()
+        self._units: Final[dict[InstanceKey, _Unit]] = {}
+        """By the first instance of each unit, which a reload may have removed."""
+        self._configs: dict[Resource, ResourceConfig] = {}
+        self._failures: Final[dict[Resource, tuple[Action, ScriptOutcome]]] = {}
+        self._running: Final[dict[Resource, tuple[Step, asyncio.Event, asyncio.Task[None]]]] = {}
+        self._timer: asyncio.Handle | None = None
+        self._changed: Final = asyncio.Event()
+        self._stops_until: float | None = None
+        """The end of the time for the commands at a stop of the router."""
+        self._is_closed = False
+
+    @override
+    def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
+        self._spec, now = spec, self._loop.time()
+        old = {found.spec.name: found for found in self._configs}
+        homes = {found: key for key, unit in self._units.items() for found in unit.chain.resources}
+        chains: dict[InstanceKey, list[Resource]] = {key: [] for key in self._units}
+        for config in spec.resources:
+            found = old.pop(config.spec.name, None) or Resource(config.spec, now)
+            if self._configs.get(found, config) != config:
+                found.verify()
+            found.spec, found.is_retired, self._configs[found] = config.spec, False, config
+            chains.setdefault(config.holder, []).append(found)
+        for found in old.values():
+            found.is_retired = True
+            if found in homes:
+                chains[homes[found]].append(found)
+            else:
+                del self._configs[found]
+                self._failures.pop(found, None)
+        for key, resources in chains.items():
+            unit = self._units.setdefault(key, _Unit(now))
+            unit.chain.resources = resources
+            if (machine := self._instances.machines.get(key)) and unit.fault not in machine.faults:
+                unit.fault = None  # the reload has replaced the instance
+        if self._units:
+            self._scripts.prepare()
+            self._review_soon()
+
+    @override
+    def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None:
+        if (unit := self._units.get(runtime.key)) is not None:
+            if isinstance(effect, fx.LowerReceived | fx.ContentionEnded):
+                unit.chain.verify()
+            self._review_soon()
+
+    @override
+    def on_peer_message(self, key: InstanceKey, message: wire.PeerMessage, source: Address) -> None:
+        if key in self._units and message.kind == wire.ANSWER:
+            self._review_soon()
+
+    def _review_soon(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = self._loop.call_soon(self._review)
+
+    def _review(self) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        now, due = self._loop.time(), inf
+        for key, unit in list(self._units.items()):
+            unit.chain.follow(self._role(key, now), self._peers(key, now), now)
+            if key in self._instances.machines and not self._is_closed:
+                self._inform_election(key, unit)
+            due = min(due, self._go_on(unit, now), now + QUESTION_INTERVAL)
+            if not unit.chain.resources:
+                del self._units[key]
+        self._changed.set()
+        if due < inf:
+            self._timer = self._loop.call_at(due, self._review)
+
+    def _role(self, key: InstanceKey, now: float) -> Role:
+        if self._stops_until is not None or key not in self._instances.machines:
+            return Role.OTHER
+        match self._instances.state(key):
+            case State.MASTER:
+                return Role.MASTER
+            case State.FAULT:
+                return Role.OTHER
+            case State.BACKUP if self._instances.runtimes[key].living_master(now):
+                return Role.OTHER
+            case _:
+                return Role.OPEN
+
+    def _peers(self, key: InstanceKey, now: float) -> dict[Address, Peer]:
+        return {
+            source: Peer(last.answer.resources, last.received)
+            for source, last in self._election.answers(key, now).items()
+            if last.answer.resources is not None
+        }
+
+    def _inform_election(self, key: InstanceKey, unit: _Unit) -> None:
+        chain, old = unit.chain, unit.fault
+        unit.fault = (
+            Fault(FaultKind.RESOURCE, chain.culprit) if chain.mark is Mark.IMPAIRED else None
+        )
+        wait = f"{chain.culprit} has failed to start here" if chain.mark is Mark.WAITS else ""
+        with self._driver.turn() as now:
+            published = chain.published(now) if chain.resources else None
+            self._election.set_resources(key, published, wait)
+            if unit.fault and unit.fault != old:
+                self._driver.event(key, ev.Faulted(unit.fault), now)
+            if old and old != unit.fault:
+                self._driver.event(key, ev.Healed(old), now)
+            if now - unit.queried_at >= 0.9 * QUESTION_INTERVAL:
+                unit.queried_at = now
+                self._driver.execute(self._election.follow_peers(key, now), now)
+
+    def _go_on(self, unit: _Unit, now: float) -> float:
+        """Begin the next command if it is due; return when to look again."""
+        chain = unit.chain
+        for found in chain.resources:
+            if found in self._running:
+                running, ended, _ = self._running[found]
+                if chain.is_outdated(running):
+                    ended.set()
+                return inf
+        if (step := chain.next_step()) is None:
+            return inf
+        if (due := max(step.due, unit.blocked_until)) > now:
+            return due
+        ended = asyncio.Event()
+        step.resource.on_begin()
+        task = self._loop.create_task(self._run(unit, step, ended))
+        self._running[step.resource] = step, ended, task
+        return inf
+
+    async def _run(self, unit: _Unit, step: Step, ended: asyncio.Event) -> None:
+        found, action, config = step.resource, step.action, self._configs[step.resource]
+        name, was_started = found.spec.name, found.phase is Phase.STARTED
+        script = {Action.CHECK: config.check, Action.STOP: config.stop}.get(action) or config.start
+        options = RunOptions(secure=self._spec.script_security, examines=action is Action.CHECK)
+        facts = {"resource": name, "action": action.value, "router_id": self._spec.router_id}
+        result = await self._scripts.run(
+            script, found.spec.timeout, facts, stop=ended, options=options
+        )
+        del self._running[found]
+        now, outcome = self._loop.time(), outcome_of(name, script, result)
+        is_lost = ended.is_set() or (result.host and result.begun)
+        is_expected = action is Action.CHECK and found.phase is Phase.UNKNOWN
+        ok = outcome.ok and not outcome.timed_out
+        unit.blocked_until = now + FIRST_PAUSE if result.host else -inf
+        unit.chain.on_end(step, now, ok=None if is_lost else ok)
+        if ok and not is_lost:
+            if not found.failures:
+                self._failures.pop(found, None)
+            if action is Action.STOP:
+                self._emit(events.ResourceStopped(name, format_duration(outcome.seconds)))
+            elif action is Action.START or not was_started:
+                took = format_duration(outcome.seconds)
+                self._emit(events.ResourceStarted(name, action.value, took))
+        elif not (is_lost or is_expected):
+            self._failures[found] = action, outcome
+            how, output = how_it_failed(outcome), outcome.output.strip()
+            self._emit(events.ResourceFailed(name, action.value, how, found.failures, output))
+        self._review()
+
+    @override
+    def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
+        if (unit := self._units.get(key)) is None:
+            return view
+        chain = unit.chain
+        return replace(view, resources=tuple(self._view(found, chain, now) for found in chain.resources))
+
+    def _view(self, found: Resource, chain: Chain, now: float) -> ResourceView:
+        action, outcome = self._failures.get(found, (None, None))
+        return ResourceView(
+            found.spec.name,
+            found.phase.value,
+            max(0.0, now - found.since),
+            found.failures,
+            f"{action.value}: {how_it_failed(outcome)}" if action and outcome else "",
+            outcome.output.strip() if outcome else "",
+            waits_for_peer=found.phase is Phase.STARTING and chain.waits_until() > now,
+            gave_way=chain.mark is not Mark.NONE and chain.culprit == found.spec.name,
+        )
+
+    @override
+    async def before_planned_stop(self) -> None:
+        await self._stop_all()
+
+    @override
+    def close(self) -> None:
+        self._is_closed = True
+        if self._timer is not None:
+            self._timer.cancel()
+
+    @override
+    async def finish(self) -> None:
+        # After a crash of the supervisor they keep running, unless a peer takes over.
+        now = self._loop.time()
+        if self._stops_until is None and any(self._peers(key, now) for key in self._units):
+            await self._stop_all()
+        self._units.clear()
+        for _, ended, _ in self._running.values():
+            ended.set()
+        await asyncio.gather(*(task for _, _, task in self._running.values()))
+
+    async def _stop_all(self) -> None:
+        """Try each stop once more; a failure must not keep the addresses here."""
+        if not self._units:
+            return
+        self._stops_until = self._loop.time() + self._spec.stop_time
+        self._review()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout_at(self._stops_until):
+                while self._running:
+                    self._changed.clear()
+                    await self._changed.wait()

@@ -1,0 +1,40 @@
+"""The events of ``vrrp_resource``."""
+
+from typing import Annotated, ClassVar, final
+
+from lvskeeper.observe.events.event import Event, Level
+
+
+@final
+class ResourceStarted(Event, frozen=True):
+    """The start of a resource has succeeded, or its check has found it running."""
+
+    NAME: ClassVar = "resource_started"
+    LEVEL: ClassVar = Level.NOTICE
+    resource: Annotated[str, "its name"]
+    by: Annotated[str, "`start` or `check`"]
+    took: Annotated[str, "the duration of that command"]
+
+
+@final
+class ResourceStopped(Event, frozen=True):
+    """The stop of a resource has succeeded."""
+
+    NAME: ClassVar = "resource_stopped"
+    LEVEL: ClassVar = Level.NOTICE
+    resource: Annotated[str, "its name"]
+    took: Annotated[str, "the duration of the command"]
+
+
+@final
+class ResourceFailed(Event, frozen=True):
+    """A command of a resource has failed. A start or a stop is repeated; a check causes a start."""
+
+    NAME: ClassVar = "resource_failed"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Read `output`, and run the command by hand as the same user."
+    resource: Annotated[str, "its name"]
+    command: Annotated[str, "`start`, `check` or `stop`"]
+    reason: Annotated[str, "its exit status, or why it has none"]
+    failures: Annotated[int, "failed attempts in a row"]
+    output: Annotated[str, "the end of its output"]

@@ -1,0 +1,217 @@
+"""`vrrp_resource` on a simulated pair, whose commands fail, hang or are slow."""
+
+from dataclasses import replace
+from itertools import product
+from math import inf
+
+import pytest
+from sim.election.setups import KEEPALIVED, Setup
+from sim.election.story import simulate
+
+from lvskeeper.core.resources.resource import LONGEST_PAUSE
+
+FAILS, HANGS = (0.1, False), (inf, False)
+SERVICE, CLOUD = ("disk check stop", "program check stop"), ("address check",)
+SHAPES = [
+    {},
+    {"lines": "nopreempt"},
+    {"priorities": (100, 100)},
+    {"layout": "group"},
+    {"layout": "two", "watch": True},
+    {"interval": 0.3},
+]
+shapes = pytest.mark.parametrize("shape", SHAPES, ids=str)
+
+
+def story(test, resources, **shape):
+    """Run *test* with the site, its master and its backup."""
+
+    async def work(site):
+        await site.start()
+        await site.run(10)
+        assert serving(site) is site.holders[0]
+        await test(site, *sorted(site.machines, key=lambda machine: machine not in site.holders))
+
+    simulate(Setup(resources=resources, **shape), work)
+
+
+def serving(site):
+    """Return the director that has the address and all resources."""
+    names = [resource.split()[0] for resource in site.setup.resources]
+    found = (
+        machine
+        for machine in site.holders
+        if all(name in machine.runs and site.network.last_caller[name] is machine for name in names)
+    )
+    return next(found, None)
+
+
+def calls(machine, since, *actions):
+    return [call for call in machine.calls if call[2] >= since and call[0] in actions]
+
+
+@shapes
+@pytest.mark.parametrize(("move", "seconds"), [*product(("handover", "stop", "program_dies"), (0.1, 2))])
+def test_a_planned_move_stops_in_reverse_order_before_it_starts(shape, move, seconds):
+    async def test(site, master, backup):
+        began = site.loop.time()
+        await site.run(30, f"{move}@{master.name}")
+        stops, starts = calls(master, began, "stop"), calls(backup, began, "start")
+        assert [name for _, name, *_ in (*stops, *starts)] == ["program", "disk", "disk", "program"]
+        assert 0 <= starts[0][2] - stops[-1][3] < 1
+        assert (serving(site), master.runs) == (backup, set())
+        assert not calls(master, stops[0][2], "check")
+
+    story(test, SERVICE, weight="impaired", resource_time=seconds, **shape)
+
+
+def test_a_preemption_waits_for_the_stop():
+    async def test(site, master, backup):
+        await site.run(20, "power_off@a")
+        assert serving(site) is backup
+        began = site.loop.time()
+        master.start()
+        await site.run(30)
+        assert calls(backup, began, "stop")[-1][3] <= calls(master, began, "start")[0][2]
+        assert serving(site) is master
+
+    story(test, SERVICE, resource_time=2)
+
+
+@pytest.mark.parametrize("stop", [FAILS, HANGS])
+def test_a_stop_that_fails_delays_the_start_by_the_limit_and_is_repeated(stop):
+    async def test(site, master, backup):
+        master.commands["stop"] = stop
+        await site.run(10, "handover@a")
+        assert serving(site) is None
+        await site.run(2)
+        assert serving(site) is backup
+        master.commands.clear()
+        await site.run(LONGEST_PAUSE + 6)
+        assert not master.runs
+
+    story(test, SERVICE)
+
+
+@shapes
+def test_a_dead_master_delays_no_start_for_long(shape):
+    async def test(site, master, backup):
+        began = site.loop.time()
+        await site.run(10, f"power_off@{master.name}")
+        assert calls(backup, began, "start")[0][2] <= max(backup.takeovers[-1], began + 2.5) + 0.01
+
+    story(test, SERVICE, **shape)
+
+
+@shapes
+@pytest.mark.parametrize("start", [FAILS, HANGS])
+def test_a_master_that_cannot_start_gives_way_once(shape, start):
+    async def test(site, master, backup):
+        began = site.loop.time()
+        master.commands["start"] = start
+        master.runs.clear()
+        await site.run(70)
+        assert [name for _, name in site.takeovers(began)] == [backup.name]
+        assert serving(site) is backup
+        # It is no worse than a peer that fails later.
+        master.commands.clear()
+        await site.run(15, f"program_dies@{backup.name}")
+        assert serving(site) is master
+
+    story(test, CLOUD, weight="impaired", **shape)
+
+
+@shapes
+def test_the_role_returns_if_the_peer_cannot_start_after_a_handover(shape):
+    async def test(site, master, backup):
+        began, backup.commands["start"] = site.loop.time(), FAILS
+        await site.run(60, f"handover@{master.name}")
+        assert [name for _, name in site.takeovers(began)] == [backup.name, master.name]
+        assert serving(site) is master
+
+    story(test, SERVICE, **shape)
+
+
+@shapes
+@pytest.mark.parametrize("broken", ["start check", "check"])
+def test_while_the_cloud_is_down_the_role_stays_with_its_last_caller(shape, broken):
+    async def test(site, master, backup):
+        began = site.loop.time()
+        for machine in site.machines:
+            machine.commands = dict.fromkeys(broken.split(), FAILS)
+        await site.run(150)
+        assert [name for _, name in site.takeovers(began)] == [backup.name, master.name]
+        assert serving(site) is master
+        for machine in site.machines:
+            machine.commands.clear()
+        await site.run(2 * LONGEST_PAUSE)
+        assert (len(site.takeovers(began)), serving(site)) == (2, master)
+        assert not any(instance.impaired for instance in master.daemon.core.instances.values())
+
+    story(test, CLOUD, **shape)
+
+
+@shapes
+def test_if_it_starts_nowhere_after_a_crash_the_master_keeps_trying(shape):
+    async def test(site, master, backup):
+        for machine in site.machines:
+            machine.commands["start"] = FAILS
+        await site.run(20, f"power_off@{master.name}")
+        master.start()
+        await site.run(30)
+        began = site.loop.time()
+        await site.run(60)
+        for machine in site.machines:
+            machine.commands.clear()
+        await site.run(2 * LONGEST_PAUSE)
+        assert (site.takeovers(began), site.holders) == ([], [serving(site)])
+
+    story(test, CLOUD, **shape)
+
+
+@pytest.mark.parametrize("resource", ["address", "address check"])
+@pytest.mark.parametrize("seconds", [0.1, 4])
+@pytest.mark.parametrize("split", [4.5, 9])
+def test_the_winner_of_two_masters_calls_last(resource, seconds, split):
+    async def test(site, master, _):
+        await site.run(split, "isolated@b")
+        assert len(site.holders) == 2
+        await site.run(2.5 + 2 * seconds, "repair")
+        assert serving(site) is master
+
+    story(test, (resource,), resource_time=seconds)
+
+
+def test_a_reload_restarts_nothing_and_stops_what_it_removes():
+    async def test(site, master, _):
+        began = site.loop.time()
+        await site.run(30, "reload")
+        assert not calls(master, began, "start", "stop")
+        master.update(setup=replace(master.setup, resources=SERVICE[:1]))
+        await site.run(30)
+        assert [call[:2] for call in calls(master, began, "start", "stop")] == [("stop", "program")]
+
+    story(test, SERVICE)
+
+
+def test_a_lone_director_finds_its_resources_after_a_crash():
+    async def test(site, master, _):
+        await site.run(5, "power_off@b")
+        began, runs = site.loop.time(), set(master.runs)
+        master.power_off()
+        master.runs = runs
+        master.start()
+        await site.run(30)
+        assert (serving(site), calls(master, began, "start", "stop")) == (master, [])
+
+    story(test, SERVICE)
+
+
+def test_it_gives_way_to_keepalived():
+    async def test(site, master, backup):
+        master.commands["start"] = FAILS
+        master.runs.clear()
+        await site.run(30)
+        assert site.holders == [backup]
+
+    story(test, SERVICE, versions=("current", KEEPALIVED))
