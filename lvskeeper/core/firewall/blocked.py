@@ -166,7 +166,7 @@ def _shortens(stop: Stop, path: ServicePath) -> bool:
 def _describe(obstacle: _Obstacle, path: ServicePath) -> BlockingRule:
     stop, effect = obstacle.stop, obstacle.effect
     table, base, rule = stop.table, stop.base, stop.rule
-    program = owner_of(table.name, stop.chain.name, table.chains)
+    program = owner_of(table.family, table.name, stop.chain.name, table.chains)
     chain_path = table.family, table.name, base.name
     if effect == _OFFLOADS:
         handle = rule.handle if rule else 0
@@ -183,7 +183,7 @@ def _describe(obstacle: _Obstacle, path: ServicePath) -> BlockingRule:
 def describe_stop(stop: Stop, effect: str, command: str) -> BlockingRule:
     """Return the finding about *stop*, without services."""
     table, rule = stop.table, stop.rule
-    program = owner_of(table.name, stop.chain.name, table.chains)
+    program = owner_of(table.family, table.name, stop.chain.name, table.chains)
     text = "policy drop" if rule is None else rule.text or rule_text(rule.statements)
     chain = f"{table.family} {table.name} {stop.chain.name}"
     return BlockingRule(program.value, chain, text, effect, (), command)

@@ -100,7 +100,7 @@ def _command(flow: PeerFlow, stop: Stop) -> str:
     table, name = stop.table, PROTOCOLS[flow.protocol]
     address = format_address(flow.address) if flow.address else ""
     way, side = "o" if flow.is_sent else "i", "d" if flow.is_to_address else "s"
-    match owner_of(table.name, stop.chain.name, table.chains):
+    match owner_of(table.family, table.name, stop.chain.name, table.chains):
         case Program.FIREWALLD:
             zone = f" --zone={zone_of(stop)}" if zone_of(stop) else ""
             what = f"port={flow.port}/{name}" if flow.port else f"protocol={flow.protocol}"

@@ -66,7 +66,7 @@ TRACK: Final = "sysctl -w net.ipv4.vs.conntrack=1"
 _ESTABLISHED: Final = "-m conntrack --ctstate RELATED,ESTABLISHED"
 
 
-def owner_of(table: str, chain: str, chains: Collection[str] = ()) -> Program:
+def owner_of(family: str, table: str, chain: str, chains: Collection[str]) -> Program:
     """Return the program that made *chain* of *table*; *chains* are all chains of that table.
 
     Docker and ufw share the chains of iptables, and are recognised by the chains that they add.
@@ -74,7 +74,7 @@ def owner_of(table: str, chain: str, chains: Collection[str] = ()) -> Program:
     for program, tables, begins in _MARKS:
         if table.startswith(tables) or chain.startswith(begins):
             return program
-    if chain not in _IPTABLES_CHAINS:
+    if family == "inet" or chain not in _IPTABLES_CHAINS:
         return Program.NFTABLES
     # Docker changes only the policy of FORWARD; ufw sets the policies of all three.
     if chain == "FORWARD" and "DOCKER-USER" in chains:

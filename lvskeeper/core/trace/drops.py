@@ -38,7 +38,7 @@ def name(step: Step | None) -> str:
 
 def filtered(path: Path, verdict: RuleDrop, machine: Machine) -> Finding:
     """Explain a drop by a rule or policy of nftables."""
-    program = owner_of(verdict.table, verdict.chain, verdict.chains)
+    program = owner_of(verdict.family, verdict.table, verdict.chain, verdict.chains)
     chain = f"chain {verdict.family} {verdict.table} {verdict.chain} ({program.value})"
     by = f"the rule `{verdict.rule}` of {chain}" if verdict.rule else f"policy drop of {chain}"
     home = path.comes_back(verdict.source, verdict.target)

@@ -76,7 +76,7 @@ def _wrong_source(path: Path, machine: Machine) -> Finding | None:
     text = f"the reply left {wrong.device} with the source {wrong.source} instead of {path.service}"
     if machine.flow_rules:
         rule = machine.flow_rules[0]
-        program = owner_of(rule.table, rule.chain, rule.chains)
+        program = owner_of(rule.family, rule.table, rule.chain, rule.chains)
         chain_path = rule.family, rule.table, rule.chain
         return Finding(
             Cause.FLOWTABLE,
