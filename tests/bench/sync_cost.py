@@ -163,14 +163,20 @@ def compare() -> None:
         show(Row(f"new: {mode} adds", cost(mode) - plain, "the director's share", share, limit))
 
 
+def in_a_vm(part: str) -> int:
+    variables = f"PYTHONPATH={TESTS}", f"{HOST_TIME}={reference_time()}"
+    command = ["env", *variables, sys.executable, "-u", "-m", "bench.sync_cost", part]
+    if part == "many":  # counting its instructions takes more than an hour
+        return run_where_ipvs_is(command, Machine(cpus=1, timeout=3600))
+    with tempfile.TemporaryDirectory() as folder:
+        root_image.write(image := Path(folder, "root.img"))
+        return run_where_ipvs_is(command, Machine(root_image=image, timeout=3600))
+
+
 def main(parts: Sequence[str] = ("short", "many")) -> int:
     """Run the *parts* in a VM, or here if this is one; return 1 if a figure misses its limit."""
     if not inside_vm():
-        with tempfile.TemporaryDirectory() as folder:
-            root_image.write(image := Path(folder, "root.img"))
-            variables = f"PYTHONPATH={TESTS}", f"{HOST_TIME}={reference_time()}"
-            command = ["env", *variables, sys.executable, "-u", "-m", "bench.sync_cost", *parts]
-            return run_where_ipvs_is(command, Machine(root_image=image, timeout=3600))
+        return max(map(in_a_vm, parts))
     with serving():
         if "short" in parts:
             compare()
