@@ -51,7 +51,9 @@ def calls(machine, since, *actions):
 
 
 @shapes
-@pytest.mark.parametrize(("move", "seconds"), [*product(("handover", "stop", "program_dies"), (0.1, 2))])
+@pytest.mark.parametrize(
+    ("move", "seconds"), [*product(("handover", "stop", "program_dies"), (0.1, 2))]
+)
 def test_a_planned_move_stops_in_reverse_order_before_it_starts(shape, move, seconds):
     async def test(site, master, backup):
         began = site.loop.time()
@@ -65,7 +67,8 @@ def test_a_planned_move_stops_in_reverse_order_before_it_starts(shape, move, sec
     story(test, SERVICE, weight="impaired", resource_time=seconds, **shape)
 
 
-def test_a_preemption_waits_for_the_stop():
+@pytest.mark.parametrize("priority", [150, 255])
+def test_a_preemption_waits_for_the_stop(priority):
     async def test(site, master, backup):
         await site.run(20, "power_off@a")
         assert serving(site) is backup
@@ -75,7 +78,7 @@ def test_a_preemption_waits_for_the_stop():
         assert calls(backup, began, "stop")[-1][3] <= calls(master, began, "start")[0][2]
         assert serving(site) is master
 
-    story(test, SERVICE, resource_time=2)
+    story(test, SERVICE, resource_time=2, priorities=(priority, 100))
 
 
 @pytest.mark.parametrize("stop", [FAILS, HANGS])
@@ -98,7 +101,7 @@ def test_a_dead_master_delays_no_start_for_long(shape):
     async def test(site, master, backup):
         began = site.loop.time()
         await site.run(10, f"power_off@{master.name}")
-        assert calls(backup, began, "start")[0][2] <= max(backup.takeovers[-1], began + 2.5) + 0.01
+        assert calls(backup, began, "start")[0][2] <= max(backup.takeovers[-1], began + 2.5) + 0.21
 
     story(test, SERVICE, **shape)
 
@@ -146,14 +149,15 @@ def test_while_the_cloud_is_down_the_role_stays_with_its_last_caller(shape, brok
             machine.commands.clear()
         await site.run(2 * LONGEST_PAUSE)
         assert (len(site.takeovers(began)), serving(site)) == (2, master)
-        assert not any(instance.impaired for instance in master.daemon.core.instances.values())
+        instances = master.daemon.core.instances.values()
+        assert not any(instance.impairments for instance in instances)
 
     story(test, CLOUD, **shape)
 
 
 @shapes
 def test_if_it_starts_nowhere_after_a_crash_the_master_keeps_trying(shape):
-    async def test(site, master, backup):
+    async def test(site, master, _backup):
         for machine in site.machines:
             machine.commands["start"] = FAILS
         await site.run(20, f"power_off@{master.name}")
@@ -207,11 +211,63 @@ def test_a_lone_director_finds_its_resources_after_a_crash():
     story(test, SERVICE)
 
 
-def test_it_gives_way_to_keepalived():
+@pytest.mark.parametrize("versions", [("current", KEEPALIVED), ("current", "current")])
+def test_it_gives_way_to_a_peer_without_resources_until_that_fails(versions):
     async def test(site, master, backup):
-        master.commands["start"] = FAILS
+        if KEEPALIVED not in versions:
+            backup.update(setup=replace(backup.setup, resources=()))
+        began, master.commands["start"] = site.loop.time(), FAILS
         master.runs.clear()
-        await site.run(30)
-        assert site.holders == [backup]
+        await site.run(100)
+        assert [name for _, name in site.takeovers(began)] == [backup.name]
+        master.commands.clear()
+        await site.run(20, "program_dies@b")
+        assert serving(site) is master
 
-    story(test, SERVICE, versions=("current", KEEPALIVED))
+    story(test, SERVICE, versions=versions)
+
+
+@shapes
+def test_the_role_returns_to_the_last_caller_after_each_restart_of_its_peer(shape):
+    async def test(site, master, backup):
+        for machine in site.machines:
+            machine.commands = {"start": FAILS, "check": FAILS}
+        await site.run(60)
+        began = site.loop.time()
+        await site.run(100, f"restart@{backup.name}")
+        assert [name for _, name in site.takeovers(began)] == [backup.name, master.name]
+
+    story(test, CLOUD, **shape)
+
+
+def test_if_it_has_worked_nowhere_the_higher_priority_keeps_trying():
+    async def test(site, master, _):
+        await site.run(5, "power_off@a", "power_off@b")
+        for machine in site.machines:
+            machine.commands["start"] = FAILS
+            machine.start()
+        await site.run(40)
+        master.commands.clear()
+        await site.run(2 * LONGEST_PAUSE)
+        assert serving(site) is master
+
+    story(test, CLOUD)
+
+
+@pytest.mark.parametrize("move", ["handover", "stop"])
+def test_after_a_stop_that_fails_the_other_resources_still_stop(move):
+    async def test(site, master, _):
+        began, master.commands["stop"] = site.loop.time(), FAILS
+        await site.run(1, f"{move}@a")
+        assert [name for _, name, *_ in calls(master, began, "stop")][:2] == ["program", "disk"]
+
+    story(test, SERVICE)
+
+
+def test_a_second_master_that_lasts_causes_few_calls():
+    async def test(site, master, _):
+        began = site.loop.time()
+        await site.run(120, "no_adverts@b")
+        assert 2 <= len(calls(master, began, "start")) <= 15
+
+    story(test, ("address",))

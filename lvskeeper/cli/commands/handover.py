@@ -51,7 +51,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "make sure that another node serves them. Then it waits until the director has forwarded "
         "no packet for 5 seconds. A handover survives reloads and restarts of the daemon. It ends "
         "with --cancel, or when the machine has rebooted. Exit status: 0 done, 8 the peer is not "
-        "ready or cannot start a resource, 10 clients still use the director after the limit."
+        "ready or cannot start a resource, 10 clients still use the director after the limit, "
+        "or a resource does not stop."
     )
 
 
@@ -106,7 +107,13 @@ def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView
     starting = [] if args.cancel else _starting(now)
     if starting:
         now = _wait_for_start(client, now, starting, args.limit, text=args.output == "text")
-    returned = [found.name for found in now.instances if found.name in starting and found.state == "MASTER"]
+    until = now.taken + args.limit
+    while not args.cancel and now.taken < until and _stopping(now, in_time=True):
+        time.sleep(PAIR_POLL_INTERVAL)
+        now = client.get("/handover", HandoverProgressView)
+    returned = [
+        found.name for found in now.instances if found.name in starting and found.state == "MASTER"
+    ]
     late = [] if args.cancel else _starting(now)
     ready = not (args.cancel or _unserved(now, ordered=False) or now.addresses or late)
     if args.output != "text":
@@ -129,7 +136,21 @@ def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView
             file=sys.stderr,
         )
         return ExitStatus.REFUSED
-    return ExitStatus.TIMED_OUT if stuck or late else ExitStatus.OK
+    if running := [] if args.cancel else _stopping(now):
+        print(
+            f"a resource of {in_words(running)} has not stopped here, and may run on both "
+            "directors; `lvskeeper status` shows why",
+            file=sys.stderr,
+        )
+    return ExitStatus.TIMED_OUT if stuck or late or running else ExitStatus.OK
+
+
+def _stopping(now: HandoverProgressView, *, in_time: bool = False) -> list[str]:
+    return [
+        instance.name
+        for instance in now.instances
+        if instance.handover and instance.is_stopping and not (in_time and instance.stop_has_failed)
+    ]
 
 
 def _starting(now: HandoverProgressView) -> list[str]:

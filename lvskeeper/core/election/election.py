@@ -340,6 +340,10 @@ class Election:
         """Return whether the instance *key* has an operator's order."""
         return key in self._seats and self._seats[key].handover is not None
 
+    def resources(self, key: InstanceKey) -> Resources | None:
+        """Return what this director publishes about the resources of *key*."""
+        return self._seats[key].resources if key in self._seats else None
+
     def answers(self, key: InstanceKey, now: float) -> dict[Address, Answered]:
         """Return the recent answers of the peers of *key*, by their sources."""
         return self._inquiry.answers(key, now)

@@ -15,6 +15,8 @@ from lvskeeper.units import Address
 
 PEER_TIMEOUT: Final = 2.5
 """Seconds after its last answer at which a peer counts as dead, so that no start waits for it."""
+ANSWER_TIME: Final = 0.2
+"""Seconds that a new master gives its peers for their first answer."""
 
 
 @final
@@ -35,7 +37,7 @@ class Mark(Enum):
     IMPAIRED = "impaired"
     """Any healthy director is better."""
     WAITS = "waits"
-    """It works on a peer. This director replaces that peer only if it fails."""
+    """This director replaces the master only if that fails."""
 
 
 @final
@@ -53,6 +55,8 @@ class Peer(NamedTuple):
 
     resources: Resources
     received: float
+    lead: int
+    """By how much its priority is higher than that of this director."""
 
 
 @final
@@ -66,7 +70,7 @@ class Chain:
         self._peers: Collection[Peer] = ()
         self._starts, self._starts_of_peers = 0, dict[Address, int]()
         self._has_worked = False
-        """Whether all have worked in its present or last time as master."""
+        """Whether all have worked here, and on no peer since."""
 
     @property
     def stop_time(self) -> float:
@@ -85,12 +89,15 @@ class Chain:
         """Return what the peers may know."""
         is_master = self.role is Role.MASTER
         in_time = is_master or now - self._role_since < self.stop_time
+        may_run = any(found.may_run for found in self.resources)
         return Resources(
             started=is_master and all(found.phase is Phase.STARTED for found in self._wanted),
             work=is_master and self._works,
             failing=self.mark is Mark.IMPAIRED,
-            occupied=in_time and any(found.may_run for found in self.resources),
+            may_run=may_run,
+            occupied=may_run and in_time,
             starts=self._starts,
+            has_worked=self._has_worked,
         )
 
     # -- inputs
@@ -100,8 +107,7 @@ class Chain:
         if Role.MASTER in {role, self.role} and role is not self.role:
             self._role_since = now
             if role is Role.MASTER:
-                self._has_worked = False
-                self.verify()
+                self.verify(now)
         self.role, self._peers = role, peers.values()
         for found in self.resources:
             if found.is_retired or role is not Role.OPEN:
@@ -112,37 +118,47 @@ class Chain:
         for source, peer in peers.items():
             # A cloud follows the last caller.
             if peer.resources.starts not in {0, self._starts_of_peers.get(source)}:
-                self.verify()
+                self.verify(now)
             self._starts_of_peers[source] = peer.resources.starts
-        self._review_mark()
+        self._review_mark(now)
 
-    def verify(self) -> None:
+    def verify(self, now: float) -> None:
         """Check at once, because another director may have started the resources too."""
         for found in self._wanted:
-            found.verify()
+            found.verify(now)
 
     def on_end(self, step: Step, now: float, *, ok: bool | None) -> None:
         """Note the end of a command; *ok* is ``None`` if it was ended, or lost with its host."""
         self._starts += step.action is Action.START
         if ok is not None:
             step.resource.on_result(step.action, now, ok=ok)
-        self._review_mark()
+        self._review_mark(now)
 
-    def _review_mark(self) -> None:
-        answers = [peer.resources for peer in self._peers]
+    def _review_mark(self, now: float) -> None:
         if self.role is Role.MASTER:
             self._has_worked |= self._works
             if failed := [found for found in self._wanted if found.failures >= found.spec.attempts]:
                 self.mark, self.culprit = Mark.IMPAIRED, failed[0].spec.name
             elif self._works:
                 self.mark = Mark.NONE
-        elif self.mark is Mark.IMPAIRED and any(answer.work for answer in answers):
-            self.mark = Mark.WAITS
-        elif self.mark is Mark.IMPAIRED and answers and all(peer.failing for peer in answers):
-            # It fails everywhere. A cloud whose API is down still sends clients to its last caller.
-            self.mark = Mark.WAITS if self._has_worked else Mark.IMPAIRED
+        else:
+            self._has_worked &= not any(peer.resources.work for peer in self._peers)
+            if self.mark is Mark.IMPAIRED and self._may_try_again(now):
+                self.mark = Mark.WAITS
         if all(found.spec.name != self.culprit for found in self._wanted):
             self.mark = Mark.NONE
+
+    def _may_try_again(self, now: float) -> bool:
+        """Return whether an impaired director may replace a master that fails."""
+        if not self._peers:  # keepalived, or a file without resources
+            return self.role is Role.OTHER and now - self._role_since > PEER_TIMEOUT
+        # If it fails everywhere, all agree on one director, so that the role stays there. It is the
+        # last caller, to which a cloud whose API is down still sends the clients, or VRRP's choice.
+        return any(peer.resources.work for peer in self._peers) or all(
+            peer.resources.failing
+            and (peer.resources.has_worked, peer.lead) < (self._has_worked, 0)
+            for peer in self._peers
+        )
 
     # -- outputs
 
@@ -158,12 +174,17 @@ class Chain:
         if self.role is not Role.MASTER:
             return -inf
         ends = (peer.received + PEER_TIMEOUT for peer in self._peers if peer.resources.occupied)
-        return min(max(ends, default=-inf), self._role_since + self.stop_time)
+        first = -inf if self._peers else self._role_since + ANSWER_TIME
+        return min(max(ends, default=first), self._role_since + self.stop_time)
 
     def next_step(self) -> Step | None:
         """Return the command that is due first."""
-        stopping = [found for found in self.resources if found.phase is Phase.STOPPING]
-        steps = [Step(last, Action.STOP, last.due) for last in stopping[-1:]]
+        steps = []
+        for found in reversed(self.resources):
+            if found.phase is Phase.STOPPING:
+                steps.append(Step(found, Action.STOP, found.due))
+                if not found.failures:  # else the others would run on two directors too
+                    break
         for found in self._wanted if self.role is Role.MASTER else ():
             action = found.action_as_master
             earliest = self.waits_until() if action is Action.START else -inf

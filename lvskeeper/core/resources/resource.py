@@ -66,7 +66,9 @@ class Resource:
         self.is_retired = False
         """Whether a reload has removed it, so that it only needs to stop."""
         self._is_unchecked = self._is_doubted = False
-        self._ended_at = -inf
+        self._ended_at = self._doubted_at = -inf
+        self._doubts = 0
+        """How many commands in a row were due because of :meth:`verify`."""
 
     @property
     def may_run(self) -> bool:
@@ -97,14 +99,18 @@ class Resource:
         self._enter(phase, now)
         self.due, self.failures, self._is_unchecked = -inf, 0, False
 
-    def verify(self) -> None:
+    def verify(self, now: float) -> None:
         """Make its check due, or its start if it has no check."""
-        self._is_doubted = True
+        if now - self._doubted_at > LONGEST_PAUSE:
+            self._doubts = 0
+        self._is_doubted, self._doubted_at = True, now
         if self.phase is Phase.STARTED:
-            self.due = min(self.due, self._ended_at + FIRST_PAUSE)
+            # The pause grows, so that two lasting masters do not use up the quota of an API.
+            self.due = min(self.due, self._ended_at + pause_after(max(1, self._doubts - 2)))
 
     def on_begin(self) -> None:
         """Note that a command begins, which makes up for each earlier :meth:`verify`."""
+        self._doubts += self._is_doubted
         self._is_doubted = False
 
     def on_result(self, action: Action, now: float, *, ok: bool) -> None:
@@ -116,7 +122,7 @@ class Resource:
             self._enter(Phase.STOPPED if action is Action.STOP else Phase.STARTED, now)
             self.due = now + self.spec.interval if self.spec.has_check else inf
             if self._is_doubted:
-                self.verify()
+                self.verify(now)
         elif action is Action.CHECK:
             self.failures += self._is_unchecked
             self._enter(Phase.STARTING, now)

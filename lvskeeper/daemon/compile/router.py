@@ -3,7 +3,7 @@
 The model must have passed the lint. A fault that lint would have refused raises ``KeyError``.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain, count
 from typing import Final, final
 
@@ -54,6 +54,7 @@ from lvskeeper.daemon.compile.resources import resources
 from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, route, rule
 from lvskeeper.daemon.specs import router as router_specs
 from lvskeeper.daemon.specs.common import ProcessClass
+from lvskeeper.daemon.specs.router import ResourceConfig
 
 DIRECTOR_TIMEOUT: Final = 20.0
 """Seconds that the router waits for a heartbeat of the IPVS process."""
@@ -121,14 +122,18 @@ def compile_router(
     )
     instances = tuple(_with_scripted_states(spec, vrrp))
     used = tuple(resources(vrrp, defaults, compiler.keys))
-    stop_time = sum(config.spec.timeout for config in used if config.stop)
     return replace(
         spec,
         instances=instances,
         watch=compile_watch(cluster, node, spec),
         resources=used,
-        stop_time=min(stop_time, MAX_STOP_TIME),
+        stop_time=stop_time(used),
     )
+
+
+def stop_time(used: Iterable[ResourceConfig]) -> float:
+    """Return how long a router that ends may wait for the stop commands of its resources."""
+    return min(sum(config.spec.timeout for config in used if config.stop), MAX_STOP_TIME)
 
 
 def _with_scripted_states(

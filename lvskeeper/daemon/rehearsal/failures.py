@@ -156,7 +156,7 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
             for _, other, track in _notices(failure, part):
                 simulation.set_status(other, track.id, status_of(track, failed=False))
         case Kind.START:
-            simulation.give(node, _resource(failure).holder, ev.Healed(_RESOURCE))
+            pass  # a director that has given way does not take the role back
         case Kind.LINK:
             simulation.set_link(node, failure.name, up=True)
         case Kind.SILENT_LINK:
@@ -170,7 +170,9 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
 
 
 def _resource(failure: Failure) -> ResourceConfig:
-    return next(found for found in failure.nodes[0].spec.resources if found.spec.name == failure.name)
+    return next(
+        found for found in failure.nodes[0].spec.resources if found.spec.name == failure.name
+    )
 
 
 def _give_way(failure: Failure, simulation: Simulation) -> None:

@@ -62,10 +62,12 @@ class Resources(Component):
         old = {found.spec.name: found for found in self._configs}
         homes = {found: key for key, unit in self._units.items() for found in unit.chain.resources}
         chains: dict[InstanceKey, list[Resource]] = {key: [] for key in self._units}
+        changed = set()
         for config in spec.resources:
             found = old.pop(config.spec.name, None) or Resource(config.spec, now)
             if self._configs.get(found, config) != config:
-                found.verify()
+                found.verify(now)
+                changed.add(config.spec.name)
             found.spec, found.is_retired, self._configs[found] = config.spec, False, config
             chains.setdefault(config.holder, []).append(found)
         for found in old.values():
@@ -78,6 +80,8 @@ class Resources(Component):
         for key, resources in chains.items():
             unit = self._units.setdefault(key, _Unit(now))
             unit.chain.resources = resources
+            if unit.chain.culprit in changed:
+                unit.chain.mark = Mark.NONE
             if (machine := self._instances.machines.get(key)) and unit.fault not in machine.faults:
                 unit.fault = None  # the reload has replaced the instance
         if self._units:
@@ -88,7 +92,7 @@ class Resources(Component):
     def on_effect(self, runtime: InstanceRuntime, effect: fx.Effect) -> None:
         if (unit := self._units.get(runtime.key)) is not None:
             if isinstance(effect, fx.LowerReceived | fx.ContentionEnded):
-                unit.chain.verify()
+                unit.chain.verify(self._loop.time())
             self._review_soon()
 
     @override
@@ -106,7 +110,9 @@ class Resources(Component):
             self._timer.cancel()
         now, due = self._loop.time(), inf
         for key, unit in list(self._units.items()):
-            unit.chain.follow(self._role(key, now), self._peers(key, now), now)
+            if (role := self._role(key, now)) is not unit.chain.role:
+                unit.queried_at = -inf
+            unit.chain.follow(role, self._peers(key, now), now)
             if key in self._instances.machines and not self._is_closed:
                 self._inform_election(key, unit)
             due = min(due, self._go_on(unit, now), now + QUESTION_INTERVAL)
@@ -130,10 +136,13 @@ class Resources(Component):
                 return Role.OPEN
 
     def _peers(self, key: InstanceKey, now: float) -> dict[Address, Peer]:
+        if (own := self._instances.machines.get(key)) is None:
+            return {}
+        priority = own.tracking.priority.total  # an impaired instance itself has the lowest
         return {
-            source: Peer(last.answer.resources, last.received)
+            source: Peer(resources, last.received, condition.priority - priority)
             for source, last in self._election.answers(key, now).items()
-            if last.answer.resources is not None
+            if (resources := last.answer.resources) and (condition := last.answer.condition)
         }
 
     def _inform_election(self, key: InstanceKey, unit: _Unit) -> None:
@@ -207,7 +216,9 @@ class Resources(Component):
         if (unit := self._units.get(key)) is None:
             return view
         chain = unit.chain
-        return replace(view, resources=tuple(self._view(found, chain, now) for found in chain.resources))
+        return replace(
+            view, resources=tuple(self._view(found, chain, now) for found in chain.resources)
+        )
 
     def _view(self, found: Resource, chain: Chain, now: float) -> ResourceView:
         action, outcome = self._failures.get(found, (None, None))
@@ -216,7 +227,7 @@ class Resources(Component):
             found.phase.value,
             max(0.0, now - found.since),
             found.failures,
-            f"{action.value}: {how_it_failed(outcome)}" if action and outcome else "",
+            f"{action.value}_command: {how_it_failed(outcome)}" if action and outcome else "",
             outcome.output.strip() if outcome else "",
             waits_for_peer=found.phase is Phase.STARTING and chain.waits_until() > now,
             gave_way=chain.mark is not Mark.NONE and chain.culprit == found.spec.name,
@@ -248,6 +259,8 @@ class Resources(Component):
         if not self._units:
             return
         self._stops_until = self._loop.time() + self._spec.stop_time
+        for found in self._configs:
+            found.due = -inf
         self._review()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(self._stops_until):

@@ -427,6 +427,9 @@ class HandedInstance(Struct, frozen=True):
     master_down: float
     is_starting: bool = False
     """Whether that master has resources, and has not started all of them yet."""
+    is_stopping: bool = False
+    """Whether a resource may still run here, although another director is master."""
+    stop_has_failed: bool = False
 
 
 @final

@@ -41,6 +41,10 @@ FRAMES: dict[str, tuple[str, Callable[[VrrpConfig], object]]] = {
         "vrrp_script S {\nscript /bin/true\n%s\n}\n",
         lambda vrrp: vrrp.scripts[0],
     ),
+    "vrrp_resource": (
+        "vrrp_resource R {\n%s\nstart_command /bin/true\n}\n",
+        lambda vrrp: vrrp.resources[0],
+    ),
     "vrrp_track_process": (
         "vrrp_track_process P {\nprocess /bin/true\n%s\n}\n",
         lambda vrrp: vrrp.processes[0],
@@ -205,6 +209,15 @@ TABLE: dict[str, list[Row]] = {
         ("fall", "3", 3),
         ("user", "a b", ScriptUser(user="a", group="b")),
         ("init_fail", "", True),
+    ],
+    "vrrp_resource": [
+        ("start_command", '"/bin/x start"', Command(argv=("/bin/x", "start"))),
+        ("check_command", '"/bin/x check"', Command(argv=("/bin/x", "check"))),
+        ("stop_command", '"/bin/x stop"', Command(argv=("/bin/x", "stop"))),
+        ("interval", "0.5", 0.5),
+        ("timeout", "3", 3.0),
+        ("attempts", "2", 2),
+        ("user", "a b", ScriptUser(user="a", group="b")),
     ],
     "vrrp_track_process": [
         ("process", '/bin/x "a b"', m.Process(path="/bin/x", arguments=("a b",))),

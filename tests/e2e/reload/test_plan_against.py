@@ -27,7 +27,7 @@ from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.compile.director import compile_director
-from lvskeeper.daemon.compile.router import compile_router
+from lvskeeper.daemon.compile.router import compile_router, stop_time
 from lvskeeper.daemon.planning.change import Effect
 from lvskeeper.daemon.planning.director_reload import compare_director
 from lvskeeper.daemon.planning.router_reload import compare_router
@@ -194,7 +194,7 @@ def test_no_change_of_a_director_is_silent() -> None:
 
 def settled(spec: RouterSpec) -> RouterSpec:
     """Return *spec* with what stands in it twice as it stands in the first place."""
-    return replace(spec, instances=tuple(
+    return replace(spec, stop_time=stop_time(spec.resources), instances=tuple(
         replace(
             one,
             spec=replace(one.spec, accept=one.accept),

@@ -79,7 +79,7 @@ def one_director_is_refused(folder):
         assert done.returncode == ExitStatus.REFUSED, done.stdout
         assert "the peer has not started the resources of front" in done.stderr
         serves_from(site, cloud, first)
-        assert "resource address of front has failed to start" in second.command("status").stdout
+        assert "'address' of instance front has failed to start" in second.command("status").stdout
 
 
 def the_cloud_is_down(folder):
@@ -89,7 +89,7 @@ def the_cloud_is_down(folder):
         second.wait_for("vrrp_impaired", impairments="resource does not start (address)")
         serves_from(site, cloud, first)
         first.daemon.wait_for("resource_failed", failures=4, since=since, timeout=LIMIT)
-        assert "start: exit status 22" in first.command("explain", "front").stdout
+        assert "start_command: exit status 22" in first.command("explain", "front").stdout
         cloud.fails = lambda _: False
         wait_until(lambda: "no problem" in first.command("status").stdout, pause=1)
         assert len(second.daemon.events("vrrp_state_changed", new="MASTER")) == 1
@@ -119,9 +119,19 @@ def a_reload_and_a_crash_restart_nothing(folder):
         first.wait_for("resource_stopped")
 
 
+def a_stop_that_fails_is_no_successful_handover(folder):
+    block = RESOURCE.replace("interval", 'stop_command "/bin/false"\ninterval')
+    with pair_in_a_cloud(folder, block) as (site, cloud, first, second):
+        start(site, cloud)
+        done = first.command("handover")
+        assert (done.returncode, cloud.owner) == (ExitStatus.TIMED_OUT, second)
+        assert "a resource of front has not stopped here" in done.stderr
+
+
 ends, test_story = side_by_side([
     three_calls_fail, a_call_hangs, one_director_is_refused, the_cloud_is_down,
     the_loser_of_two_masters_calls_last, a_reload_and_a_crash_restart_nothing,
+    a_stop_that_fails_is_no_successful_handover,
 ])  # fmt: skip
 
 

@@ -23,7 +23,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      {"":
        "local_address_group virtual_server_group vrrp_instance vrrp_sync_group vrrp_script "
        "vrrp_track_process track_file vrrp_track_file track_group net_namespace instance "
-       "bfd_instance deny_address_group allow_address_group tunnel_group",
+       "bfd_instance deny_address_group allow_address_group tunnel_group vrrp_resource",
       "global_defs":
        "router_id process_name vrrp_process_name checker_process_name bfd_process_name "
        "lvs_process_name snmp_socket dbus_service_name dbus_no_interface_name state_dump_file "
@@ -127,14 +127,16 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
     (("1/s", "1000000/m"), ("50", "0/s", "5/h", "x/s"), {"virtual_server": "client_rate"}),
     (("reject", "drop"), ("reset", "Drop"), {"virtual_server": "client_refusal"}),
     (("nobody", "nobody nogroup", "nobody :nogroup", "nobody :"), ("/bin/x", "a b/c"),
-     {"global_defs": "script_user", "MISC_CHECK": "user", "vrrp_script": "user"}),
+     {"global_defs": "script_user", "MISC_CHECK": "user", "vrrp_script": "user",
+      "vrrp_resource": "user"}),
     (("", "read match", "+wildcard_match -brace_match"), ("all", "--read", "+", "++read"),
      {"global_defs": "include_check"}),
     (("keepalived",), ("no-such-word", "Keepalived", "dpvs"), {"global_defs": "compat"}),
     (("LK0324", "lk0328 LK0324"), ("x", "LK0324 LK9999"), {"global_defs": "warnings_off"}),
     (("0600", "0660 adm", "660 lvs-admins"), ("", "rw", "0666", "0680", "0660 1 2", "0660 a/b"),
      {"global_defs": "control_socket"}),
-    (("127.0.0.1", "::1 9000"), ("", "x", "127.0.0.1:9650", "127.0.0.1 80"),
+    (("127.0.0.1", "::1 9000", "127.0.0.1:9650", "[::1]:9000"),
+     ("", "x", "127.0.0.1:80", "127.0.0.1 80"),
      {"global_defs": "web_listen"}),
     (("192.0.2.50", "192.0.2.0/24 2001:db8::/32"), ("", "x", "192.0.2.1/24", "192.0.2.0/33"),
      {"global_defs": "web_allow"}),
@@ -217,6 +219,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
        "shutdown_script",
       "virtual_server": "quorum_up quorum_down failover_up failover_down",
       "real_server": "notify_up notify_down",
+      "vrrp_resource": "start_command check_command stop_command",
       "vrrp_instance":
        "notify_master notify_backup notify_fault notify_stop notify notify_deleted "
        "notify_master_rx_lower_pri",
@@ -473,6 +476,10 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      ('""', "/bin/true -v", '"| /tmp/x"', "/bin/x a", "/bin/x -v", "\"/bin/x 'a\""),
      {"MISC_CHECK": "misc_path",
       "vrrp_script": "script"}),
+    (("0.1", "3600"), ("0", "x", "86401"), {"vrrp_resource": "interval timeout"}),
+    (("1", "1000"), ("0", "1001", "1.5"), {"vrrp_resource": "attempts"}),
+    (("address", "address service"), ("${X}",),
+     {"vrrp_instance": "resources{}", "vrrp_sync_group": "resources{}"}),
     (("0D 0a0b",), ("0", "0x", "0g", "0d0"), {"UDP_CHECK": "payload"}),
     (("", "xx 0a"), ("0", "0g", "x"), {"UDP_CHECK": "require_reply"}),
     (("SOA", "aaaa", "TYPE65280"), ("FOO", "TYPE0", "TYPE65536", "1", "OPT", "AXFR"),

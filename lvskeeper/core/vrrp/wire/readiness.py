@@ -59,10 +59,14 @@ class Resources(Struct, frozen=True, array_like=True):
     """Whether their checks have also passed."""
     failing: bool
     """Whether the director is impaired because one does not start."""
+    may_run: bool
+    """Whether the stop of one has still to succeed."""
     occupied: bool
-    """Whether a new master should wait, because one may still run."""
+    """Whether a new master should wait for that, because its time is not up."""
     starts: int
     """How many start commands have ended."""
+    has_worked: bool
+    """Whether they have worked here, and on no peer since."""
 
 
 @final

@@ -224,6 +224,14 @@ class HandoverOrders(Component):
             down = self._instances.machines[key].master_down
             last = self._election.answers(key, now).get(other[0]) if other else None
             starts = bool(last and last.answer.resources and not last.answer.resources.started)
-            instances.append(HandedInstance(runtime.name, state.value, master, order, down, starts))
+            own = self._election.resources(key) if other else None
+            stops, is_late = (
+                (own.may_run, own.may_run and not own.occupied) if own else (False, False)
+            )
+            instances.append(
+                HandedInstance(
+                    runtime.name, state.value, master, order, down, starts, stops, is_late
+                )
+            )
         first = next(filter(None, (instance.handover for instance in instances)), None)
         return HandoverProgressView(now, first, (), 0, 0, tuple(instances), notes)
