@@ -24,4 +24,5 @@ def outdated(client: Client, snapshot: Snapshot) -> Iterator[tuple[str, str]]:
             names = ", ".join(changed[:MAX_NAMED])
             if more > 0:
                 names += f" and {more} more"
-            yield f"the running configuration differs from {names} on the disk", "lvskeeper reload"
+            step = "check" if snapshot.daemon.reload_result == "refused" else "reload"
+            yield f"the running configuration differs from {names} on the disk", f"lvskeeper {step}"

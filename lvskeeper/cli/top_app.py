@@ -102,6 +102,8 @@ class TopApp(App[None]):
 
     CSS = """
     #head { padding: 0 1; height: auto; }
+    .-short #head { text-wrap: nowrap; text-overflow: ellipsis; }
+    .-short #head.gone { text-wrap: wrap; }
     #head.gone { background: $error; color: $text; }
     TabbedContent { height: 1fr; }
     DataTable { height: 1fr; }

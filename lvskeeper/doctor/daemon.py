@@ -26,7 +26,8 @@ _BETWEEN: Final = frozenset({"activating", "deactivating"})
 def running(snapshot: Snapshot) -> Iterator[Finding]:
     """Yield what a running daemon reports about itself."""
     for entry in list_problems(snapshot):
-        report = problem if entry.kind.is_defect or entry.cost is Cost.OUTAGE else warning
+        is_outage = entry.cost is Cost.OUTAGE and not entry.is_ordered
+        report = problem if entry.kind.is_defect or is_outage else warning
         yield report(_TOPICS.get(entry.kind, "daemon"), headline(entry), _step(entry, snapshot))
     if snapshot.router is not None:
         yield from weights(snapshot.router.instances)

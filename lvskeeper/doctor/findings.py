@@ -68,6 +68,8 @@ class Router:
     excluded: frozenset[Address] = frozenset()
     """Addresses that are in no advert: ``virtual_ipaddress_excluded``."""
     interval: float = 1.0
+    is_audible: bool = True
+    """Whether doctor receives its adverts: not with AH, another group or a virtual device."""
 
     @property
     def advertised(self) -> frozenset[Address]:

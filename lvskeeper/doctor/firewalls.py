@@ -27,15 +27,18 @@ def firewalls(needs: Needs) -> Iterator[Finding]:
         tables = asyncio.run(read_firewalls())
         of_clients = _of_clients(needs, tables)
         of_peers = stopping_rules(tables, _flows(needs)) if tables else ()
+        of_scrapes = stopping_rules(tables, _scrapes(needs)) if tables else ()
     except OperatorError as error:
         if error.status is not ExitStatus.UNSUPPORTED:
             yield warning("firewall", error.message, f"({error.hint})" if error.hint else "")
         return
     for rule in (*of_clients, *of_peers):
         yield problem("firewall", str(rule), rule.command)
+    for rule in of_scrapes:  # the firewall may be narrower than web_allow on purpose
+        yield warning("firewall", str(rule), rule.command)
     if not tables:
         yield ok("firewall", "no rules of other programs")
-    elif not (of_clients or of_peers):
+    elif not (of_clients or of_peers or of_scrapes):
         names = ", ".join(f"{table.family} {table.name}" for table in tables)
         tested = ["clients"] * bool(needs.director) + ["other directors"] * bool(needs.own_packets)
         yield ok("firewall", f"no rule in {names} stops all {' or '.join(tested) or 'scrapes'}")
@@ -68,6 +71,10 @@ def _flows(needs: Needs) -> Iterator[PeerFlow]:
                 yield PeerFlow(
                     kind.purpose, kind.protocol, kind.port, size, kind.address, device, is_sent
                 )
+
+
+def _scrapes(needs: Needs) -> Iterator[PeerFlow]:
+    """Yield a request to ``web_listen`` from each network of ``web_allow``."""
     if (web := needs.web) and not (own := ip_address(web.address)).is_loopback:
         clients = (ip_network(text) for text in web.allowed)
         for network in clients:

@@ -10,6 +10,7 @@ from typing import Final
 from lvskeeper.core.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
 from lvskeeper.core.ipvs.types import Family, Forward
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.wire.auth import AuthKind
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
@@ -28,7 +29,7 @@ from lvskeeper.doctor import kernel as doctor_kernel
 from lvskeeper.doctor import network as doctor_net
 from lvskeeper.doctor.clients_way import clients_way
 from lvskeeper.doctor.fast_path import fast_path
-from lvskeeper.doctor.findings import Finding, Needs, Place, Router, ok, problem, warning
+from lvskeeper.doctor.findings import Finding, Grade, Needs, Place, Router, ok, problem, warning
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.kept_connections import kept_connections
 from lvskeeper.doctor.programs import programs as ebpf_programs
@@ -79,6 +80,7 @@ def needs_of(
                 config.spec.version,
                 frozenset(held.address for held in config.addresses) - {*config.spec.addresses},
                 config.spec.interval,
+                not (config.group or config.vmac or config.rules.auth.kind is AuthKind.AH),
             )
             for config in instances
         ),
@@ -185,7 +187,11 @@ def examine(
             found += net(needs, network)
         silent: set[Router] = set()
         of_routers = list(doctor_net.virtual_routers(needs, network, listen, silent))
-        found += virtual_addresses.holders(needs, network, listen, silent)
+        holders = list(virtual_addresses.holders(needs, network, listen, silent))
+        if any(finding.verdict is Grade.PROBLEM for finding in holders):
+            # That no advert arrives is no good news then.
+            of_routers = [finding for finding in of_routers if finding.verdict is not Grade.OK]
+        found += holders
         if listen > 0:
             found += clients_way(needs, network)
             found += proxy_servers(needs)

@@ -200,6 +200,7 @@ def virtual_routers(
             router
             for router in needs.routers
             if router.device in devices
+            and router.is_audible
             and router.interval < seconds
             and (router.device, router.family, router.vrid) not in others
         )

@@ -282,7 +282,7 @@ _lvskeeper() {
             ;;
         'setup')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --remove -o --output' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --remove --toa -o --output' -- "$cur"))
             else
                 :
             fi

@@ -133,6 +133,7 @@ complete -c lvskeeper -n '__fish_seen_subcommand_from doctor' -l off -x -a '$__l
 complete -c lvskeeper -n '__fish_seen_subcommand_from doctor' -l compat -x -a keepalived -d 'where keepalived only logs an error and skips that part, do the same with a warning'
 complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -s h -l help -d 'show this help message and exit'
 complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -l remove -d 'stop the service, and remove its units'
+complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -l toa -d 'on a real server: only lvskeeper-toa.service, which shows applications the client'"'"'s address'
 complete -c lvskeeper -n '__fish_seen_subcommand_from setup' -s o -l output -x -a 'text json' -d 'form of the output'
 complete -c lvskeeper -n '__fish_seen_subcommand_from cleanup' -s h -l help -d 'show this help message and exit'
 complete -c lvskeeper -n '__fish_seen_subcommand_from cleanup' -l run-dir -x -a '(__fish_complete_directories)' -d 'runtime directory of the daemon, with its state files'

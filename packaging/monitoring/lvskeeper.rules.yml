@@ -29,7 +29,7 @@
         },
         {
           "alert": "LvskeeperProblem",
-          "expr": "lvskeeper_problems{kind=~\"process_dies|address_claimed|tracker_fails|takeover_held|notify_failed|service_in_doubt|syn_flood|checks_late|feature_fails|file_unusable|peer_silent\"}",
+          "expr": "lvskeeper_problems{kind=~\"process_dies|address_claimed|tracker_fails|takeover_held|notify_failed|resource_gave_way|service_in_doubt|syn_flood|checks_late|feature_fails|file_unusable|peer_silent\"}",
           "for": "2m",
           "labels": {
             "severity": "warning"
@@ -169,6 +169,18 @@
           "annotations": {
             "summary": "VRRP instance {{ $labels.vrrp_instance }} is impaired: it serves only while no healthy director does.",
             "description": "Run `lvskeeper explain instance NAME` to see each impairment and how to correct it."
+          }
+        },
+        {
+          "alert": "LvskeeperResourceFails",
+          "expr": "lvskeeper_vrrp_resource_failures > 0",
+          "for": "30s",
+          "labels": {
+            "severity": "warning"
+          },
+          "annotations": {
+            "summary": "The start or the stop of resource {{ $labels.resource }} fails.",
+            "description": "Run `lvskeeper explain instance NAME` to see the output of the command."
           }
         },
         {

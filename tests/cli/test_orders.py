@@ -195,11 +195,12 @@ async def test_a_reload_that_the_kernel_refused_in_part_ends_with_an_error(
         assert status == ExitStatus.KERNEL
         assert out.startswith("applied in part in ")
         assert "; services changed: 1\nserves 1 virtual server, 3 real servers" in out
-        assert err.startswith("lvskeeper reload: the kernel refused 1 operation; lvskeeper ")
+        assert err.startswith("lvskeeper reload: 1 change failed; lvskeeper ")
     daemon.file.write_text(before)
     status, out, err = await command("reload", "--wait")
-    assert (status, err) == (ExitStatus.OK, "")
+    assert status == ExitStatus.OK
     assert out.startswith("applied and verified in ")
+    assert err.startswith("PROBLEM: clients cannot reach tcp 198.51.100.1:80: this machine does")
 
 
 async def test_a_reload_that_takes_a_service_away_has_a_status_of_its_own(
@@ -215,7 +216,7 @@ async def test_a_reload_that_takes_a_service_away_has_a_status_of_its_own(
     )
     assert err == f"lvskeeper reload: applied, but no longer served: {name}\n"
     status, out, _ = await command("status")
-    assert f"ago: applied, but no longer served: {name}" in out
+    assert f"has failed: applied, but no longer served: {name}" in out
     daemon.file.write_text(configuration(*PORTS))
     status, out, _ = await command("reload")
     assert status == ExitStatus.OK
@@ -332,7 +333,7 @@ async def test_a_handover_keeps_the_addresses_away_until_it_is_cancelled(
     assert vip not in run("ip address show dev lo")
     _, out, _ = await command("status")
     assert "(new kernel): announces no address" in out
-    assert "PROBLEM" not in out
+    assert "this machine does not have" not in out
     _, out, _ = await command("explain", "vs", vip)
     assert "has handed over this director (`lvskeeper handover --cancel`)" in out
 

@@ -67,10 +67,10 @@ def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_pa
             os.kill(router(), signal.SIGKILL)
             wait_until(lambda n=deaths: len(daemon.events("role_revived")) == n)
         snapshot = client.snapshot()
-    assert problems(snapshot) == ["the router role has died 3 times in the last 5 min 0 s"]
-    lacking = replace(snapshot.router, refusals=(ProblemView("`toa` does not work"),))
+    assert problems(snapshot) == ["the router role has died 3 times in the last 5 minutes"]
+    lacking = replace(snapshot.router, refusals=(ProblemView("it does not work", keyword="toa"),))
     calm = replace(snapshot, router=lacking, daemon=replace(snapshot.daemon, roles=()))
-    assert problems(calm) == ["it runs, but `toa` does not work"]
+    assert problems(calm) == ["toa: it does not work"]
 
 
 @pytest.mark.root

@@ -155,7 +155,9 @@ def test_virtual_routers_are_seen_on_the_wire(
 
 def test_silence_is_reported_as_such(here: Namespace) -> None:
     found = only(ask(here, lambda: doctor_net.virtual_routers(NEEDS, look(), 0.2)))
-    assert found == Finding("VRRP", Grade.OK, "received no adverts on eth0 in 0.2 s")
+    assert found == Finding(
+        "VRRP", Grade.OK, "no adverts of another router arrive on eth0 within 0.2 s"
+    )
 
 
 def test_it_says_when_it_listens_on_only_some_interfaces(here: Namespace) -> None:
@@ -353,12 +355,11 @@ def test_an_old_kernel_may_have_newer_features(
     def version() -> Iterator[Finding]:
         return doctor_kernel.version(needs, "4.18.0-553.el8_10.x86_64")
 
-    kept = "FULLNAT connections that outlive `nft flush ruleset` (Linux 5.12)"
-    assert only(ask(here, version)).text.endswith(f"is too old for {kept}")
+    assert only(ask(here, version)).verdict is Grade.OK
     monkeypatch.setitem(doctor_kernel.FEATURES, "SYN cookies", ("filter", "input", "please", ""))
     found = only(ask(here, version))
     assert found.verdict is Grade.WARNING
-    assert found.text.endswith(f"too old for SYN cookies on a stock kernel (Linux 5.3), {kept}")
+    assert found.text.endswith("is too old for SYN cookies on a stock kernel (Linux 5.3)")
 
 
 def test_each_feature_of_a_file_is_tried_or_compared_with_the_kernel(here, monkeypatch):
@@ -693,6 +694,7 @@ def test_the_command_reports_all_and_ends_with_a_status(here: Namespace, tmp_pat
     status, lines = doctor(here, "-f", str(file), "--listen", "0.2", "--run-dir", str(tmp_path))
     topics = {line["topic"] for line in lines}
     assert topics == {
+        "firewall",
         "kernel", "capabilities", "interfaces", "arp", "managers", "VIPs", "VRRP", "clock",
         "leftovers",
     }  # fmt: skip

@@ -87,7 +87,7 @@ def commands_for_the_pair(folder):
     (file := folder / "pair.conf").write_text(PAIR)
     words = [sys.executable, "-m", "lvskeeper", "doctor", "-f", file, "--listen", "0", "-o", "json"]
     done = subprocess.run(words, check=False, capture_output=True, text=True)
-    findings = json.loads(done.stdout)["findings"]
+    findings = json.loads(done.stdout)
     return [it["command"] for it in findings if it["topic"] == "firewall" and it["command"]]
 
 
@@ -108,7 +108,7 @@ def test_it_has_a_command_for_all_that_directors_send_each_other(rules, parts, t
         run("ip link add back type veth peer name far; ip link set back up; ip link set far up")
         run("ip link set lo up; ip addr add 10.0.0.1/24 dev back; nft -f -", data=rules)
         commands = commands_for_the_pair(tmp_path)
-        assert [sum(part in command for command in commands) for part in parts] == [1] * 4
+        assert [sum(part in command for command in commands) for part in parts] == [1] * 4, commands
         if commands[0].startswith("nft"):
             run("; ".join(commands))
             assert commands_for_the_pair(tmp_path) == []

@@ -1,7 +1,9 @@
 """What doctor says of state sync, from a running daemon's view of it."""
 
 from msgspec.structs import replace
+from support.observe.problem_cases import after, with_director
 
+from lvskeeper.doctor.daemon import running
 from lvskeeper.doctor.findings import Grade, carried
 from lvskeeper.observe.views.director import StateSyncView
 
@@ -20,10 +22,12 @@ def test_a_pair_that_would_keep_connections_is_well() -> None:
 
 def test_a_pair_that_would_cut_connections_is_reported_with_the_reasons() -> None:
     doubts = ("nothing comes from the peer's conntrackd", "messages failed")
-    finding = carried(replace(HEALTHY, keeps=False, doubts=doubts))
+    (finding,) = running(
+        with_director(after(), state_sync=replace(HEALTHY, keeps=False, doubts=doubts))
+    )
     assert finding.verdict is Grade.WARNING
     assert "; ".join(doubts) in finding.text
-    assert finding.command == "lvskeeper status sync -o wide"
+    assert "lvskeeper status sync -o wide" in finding.command
 
 
 def test_what_is_not_known_yet_is_not_taken_for_well() -> None:

@@ -132,7 +132,7 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
 def test_behind_a_firewall_the_commands_of_doctor_are_enough(pair, firewall):
     def follow_doctor(machine):
         machine.run(FIREWALLS[firewall])
-        findings = json.loads(machine.call("lvskeeper doctor -o json")[1])["findings"]
+        findings = json.loads(machine.call("lvskeeper doctor -o json")[1])
         for finding in findings:
             if finding["verdict"] == "problem":
                 sys.stdout.write(f"{finding['text']}\n{machine.run(finding['command'])}")

@@ -58,6 +58,14 @@ WantedBy=multi-user.target
 """
 FILE = "etc/keepalived/keepalived.conf"
 PLAIN = CONFIG.partition("}\n")[2]
+WITHOUT_LOCAL_ADDRESSES = """
+virtual_server 192.0.2.10 80 {
+    protocol TCP
+    lb_kind FNAT
+    real_server 10.0.0.1 80 {
+    }
+}
+"""
 PREPARATION = f"""
 cd /root
 mv /usr/sbin/keepalived .
@@ -117,7 +125,7 @@ def test_the_drop_in_takes_over_outlives_upgrades_and_goes_back(machine):
     assert serving(machine) == "keepalived"
     assert "is needed by" in rpm(machine, "-i lvskeeper-keepalived-*.rpm", check=False).stdout
 
-    file.write_text(PLAIN.replace("priority 150", "track_script {\nmissing\n}"))
+    file.write_text(PLAIN + WITHOUT_LOCAL_ADDRESSES)
     refused = rpm(machine, "-i lvskeeper-0*.rpm lvskeeper-keepalived-*.rpm", check=False)
     assert refused.returncode
     assert "nothing was changed" in refused.stdout

@@ -16,7 +16,7 @@ from lvskeeper.core.vrrp.machine.instance_state import InstanceState
 from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.recording import Checkpoint, Segment, Tape
 from lvskeeper.core.vrrp.replay import differences, replay
-from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.states import Cause, FaultKind, State
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.observe.views.recording import read_flight
 
@@ -123,3 +123,9 @@ def test_a_resumed_backup_still_expects_the_last_advert_of_the_former_master() -
     node.router.on_advert(key, strong, new, world.now)
     for router in (Router.resume(node.router.checkpoint(world.now)), node.router):
         assert router.on_advert(key, weak, former, world.now + 0.1) == []
+
+
+def test_the_words_of_a_released_recording_are_read():
+    stored = b'["director does not answer", "our own process stood still for too long"]'
+    found = msgspec.json.decode(stored, type=tuple[FaultKind, Cause])
+    assert found == (FaultKind.DIRECTOR, Cause.STALLED)

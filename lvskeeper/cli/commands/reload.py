@@ -101,8 +101,8 @@ def _print(view: ReloadView, *, refused: bool, waits: bool) -> None:
 
 
 def _print_outages(client: Client) -> None:
-    """Print what stops clients besides real servers, even if the reload did not cause that."""
-    from lvskeeper.observe.status.problem_kinds import Cost
+    """Print what stops clients or scrapes besides real servers, whatever has caused it."""
+    from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
     from lvskeeper.observe.status.problem_list import list_problems
     from lvskeeper.observe.status.problem_text import problem_lines
 
@@ -110,7 +110,8 @@ def _print_outages(client: Client) -> None:
         stopping = [
             problem
             for problem in list_problems(client.snapshot())
-            if problem.kind.is_defect and problem.kind.cost is Cost.OUTAGE
+            if (problem.kind.is_defect and problem.kind.cost is Cost.OUTAGE)
+            or problem.kind is ProblemKind.WEB_FAILS
         ]
         for line in problem_lines(stopping):
             print(line, file=sys.stderr)

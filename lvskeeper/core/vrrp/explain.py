@@ -32,9 +32,9 @@ def order_notes(instance: Instance) -> Iterator[str]:
     for peer in standing.peers:
         name = format_address(peer.source) if len(peer.source) in {4, 16} else "the peer"
         if (criterion := outranks(peer, standing.own)) is not None:
-            yield f"{name} outranks this director, which {criterion.value}"
+            yield f"{name} goes first, because this director {criterion.value}"
         elif (criterion := outranks(standing.own, peer)) is not None:
-            yield f"this director outranks {name}, which {criterion.value}"
+            yield f"this director goes first, because {name} {criterion.value}"
         elif standing.own.is_kept_back and peer.lowered > standing.own.lowered:
             yield f"{name} has lost priority, so the priorities decide"
 

@@ -67,6 +67,11 @@ class FaultKind(Enum):
     NO_IP = "no answer over IP"
     """Its adverts do not arrive, and a peer has better evidence that it can serve."""
 
+    @classmethod
+    def _missing_(cls, value: object) -> "FaultKind | None":
+        """Read the words that recordings of earlier versions have."""
+        return cls.DIRECTOR if value == "director does not answer" else None
+
 
 IMPAIRMENTS: Final = frozenset({
     FaultKind.PARTLY_REFUSED, FaultKind.NO_IPV6, FaultKind.DIRECTOR, FaultKind.GROUP_IMPAIRED,
@@ -118,6 +123,11 @@ class Cause(Enum):
     HANDOVER = "handed over"
     STALLED = "the router process was stalled for too long"
     RESUMED = "the machine was suspended"
+
+    @classmethod
+    def _missing_(cls, value: object) -> "Cause | None":
+        """Read the words that recordings of earlier versions have."""
+        return cls.STALLED if value == "our own process stood still for too long" else None
 
 
 @final

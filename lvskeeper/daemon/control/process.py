@@ -48,6 +48,7 @@ from lvskeeper.observe.views.snapshot import SOCKET_NAME, ReloadView, Snapshot
 if TYPE_CHECKING:
     from lvskeeper.daemon.control.cluster import Cluster
     from lvskeeper.daemon.control.kernel_reader import KernelReader
+    from lvskeeper.daemon.control.remote_web import RemoteWeb
     from lvskeeper.daemon.specs.cluster import ClusterSpec
     from lvskeeper.daemon.specs.web import WebSpec
     from lvskeeper.observe.page.history import History
@@ -97,7 +98,7 @@ class ControlServer:
         self._web_spec: WebSpec | None = None
         self._remote_web: asyncio.Task[None] | None = None
         self._web_problem = ""
-        self._has_tried_web: asyncio.Event | None = None
+        self._pages: RemoteWeb | None = None
         self._web_refused, self._refusal_due = 0, -inf
         self._reporting: asyncio.Task[None] | None = None
         self._access: tuple[int, str] | None = None
@@ -179,15 +180,14 @@ class ControlServer:
             self._remote_web.cancel()
             await asyncio.wait({self._remote_web})
         self._web_spec, self._remote_web, self._web_problem = spec, None, ""
-        self._has_tried_web = None
+        self._pages = None
         if spec is not None:
             from lvskeeper.daemon.control.remote_web import RemoteWeb
 
-            pages = RemoteWeb(
+            self._pages = RemoteWeb(
                 spec, self.get_snapshot, self._samples(), self._on_web_problem, self._on_web_refusal
             )
-            self._has_tried_web = pages.has_tried
-            self._remote_web = asyncio.create_task(pages.run())
+            self._remote_web = asyncio.create_task(self._pages.run())
 
     async def _on_web_problem(self, problem: str, hint: str) -> None:
         self._web_problem = problem
@@ -203,11 +203,12 @@ class ControlServer:
 
     async def _with_listener(self, reply: Response) -> Response:
         """Return the result of a reload, which is partial if ``web_listen`` does not work."""
-        if self._has_tried_web is not None:
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._has_tried_web.wait(), PAGE_TIMEOUT)
+        if (listener := self._pages) is None:
+            return reply
+        with contextlib.suppress(TimeoutError):
+            await asyncio.wait_for(listener.has_tried.wait(), PAGE_TIMEOUT)
         view = msgspec.json.decode(reply.body, type=ReloadView)
-        if not (view.applied and self._web_problem):
+        if listener.is_open or not (view.applied and self._web_problem):
             return reply
         view = view.with_refusals([f"web_listen: {self._web_problem}"])
         return msgspec.structs.replace(reply, body=msgspec.Raw(msgspec.json.encode(view)))

@@ -77,6 +77,8 @@ class RemoteWeb:
         self._others: Final = Turns[_Answer]()
         self.has_tried: Final = asyncio.Event()
         """Set when the first attempt to listen has been reported."""
+        self.is_open = False
+        """Whether it listens as configured, although its address may still be missing."""
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -85,10 +87,12 @@ class RemoteWeb:
         try:
             while True:
                 problem = hint = ""
+                self.is_open = False
                 try:
                     self._read_certificate()
                     if serving is None or serving.done():
                         serving = asyncio.create_task(self._serve(self._listen()))
+                    self.is_open = True
                     self._check_address()
                 except OperatorError as error:
                     problem, hint = error.message, error.hint

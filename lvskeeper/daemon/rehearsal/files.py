@@ -30,12 +30,16 @@ def load_nodes(
     With several *paths*, each describes one node. A single path describes the nodes of its cluster,
     or the nodes that its conditions name, or else only one node. *ids* replace these names, and
     *first* replaces the name of the first file's node. Equal files that name their nodes count as
-    a single path.
+    a single path; other files that name the same nodes get these names in their order.
     """
     if len(paths) > 1 and not ids:
         same = [read(path, first or "") for path in paths]
         if len({loaded.fingerprint for loaded in same}) == 1 and len(_named_in(same[0])) > 1:
             paths = paths[:1]
+        elif len(named := {_named_in(loaded) for loaded in same}) == 1:
+            (common,) = named
+            if len(common) == len(paths) and set(common).isdisjoint([OTHER, *_names(paths)]):
+                ids = common
     if len(paths) > 1:
         names = [*(ids or _names(paths))]
         if first and first not in names:

@@ -47,6 +47,8 @@ def summary(rehearsal: Rehearsal) -> str:
     played = format_count(len(rehearsal.failures), "single failure")
     if rehearsal.findings or off:
         return f"{format_count(len(rehearsal.findings), 'warning')}{off} in {played}"
+    if rehearsal.left_out:
+        return f"incomplete: {played} simulated without the lines that are noted"
     if any(outcome.outage == inf and outcome.failure.single for outcome in rehearsal.outcomes):
         return f"ok: {played} simulated; except as noted, {back}"
     return f"ok: after each of {played}, {back}"

@@ -63,7 +63,7 @@ def graph(
         viewBox=f"0 -1 {len(values)} {HEIGHT + 2}", preserveAspectRatio="none", role="img",
         aria_label=f"{title}, {peak}",
     )  # fmt: skip
-    shown = tag("b", "unknown" if now is None else number(now, unit))
+    shown = tag("strong", "unknown" if now is None else number(now, unit))
     word = None if "B" in unit else f" {title}"  # bytes per second need no label
     axis = tag("small", *(tag("time", moment) for moment in times), kind="axis")
     return tag("span", tag("span", shown, word), picture, tag("small", peak), axis, kind="graph")

@@ -40,7 +40,7 @@ def directors(snapshot: Snapshot) -> Element:
 
 
 def _card(name: str, lines: list[Element]) -> Element:
-    return tag("li", tag("b", name), *lines)
+    return tag("li", tag("strong", name), *lines)
 
 
 def _role(role: str, instances: list[InstanceView], *, since: bool = False) -> Element:
@@ -68,7 +68,9 @@ def _item(problem: ProblemEntry, host: str) -> Element:
     """Return what is wrong and since when, then its cause, its cost and the next step."""
     lasted = None if problem.lasted is None else tag("small", f" for {format_age(problem.lasted)}")
     lines = (problem.cause, f"{problem.effect} Next, from {host}: {problem.step}")
-    return tag("li", tag("b", problem.text), lasted, *(_with_code(text) for text in lines if text))
+    return tag(
+        "li", tag("strong", problem.text), lasted, *(_with_code(text) for text in lines if text)
+    )
 
 
 def _with_code(text: str) -> Element:

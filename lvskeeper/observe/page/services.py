@@ -113,7 +113,7 @@ def _service(
         facts += f", {drained} of them without new clients"
     times = [_clock(daemon.time - span.step * span.slots * part) for part in (1, 0.5, 0)]
     title = tag(
-        "span", tag("b", virtual.name), tag("span", state(virtual_state_text(virtual)), facts),
+        "span", tag("strong", virtual.name), tag("span", state(virtual_state_text(virtual)), facts),
         _drop(series.size, daemon, span), kind="title",
     )  # fmt: skip
     traffic = total(lambda traffic: traffic.byte_rate_in + traffic.byte_rate_out)

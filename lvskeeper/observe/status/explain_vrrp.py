@@ -142,6 +142,8 @@ def _master(instance: InstanceView, delay: float) -> Iterable[Reason]:
     if instance.addresses:
         held = in_words(instance.addresses)
         announced = "not announced yet"
+        if instance.contention:
+            announced = "it sends no gratuitous ARP beside another master"
         if instance.announced is not None:
             announced = f"last announced {format_age(instance.announced + delay)} ago"
         yield Reason(f"it has {held}; {announced}")

@@ -38,7 +38,7 @@ _DOCTOR: Final = "Run `lvskeeper doctor` on each director."
 _RETRIES: Final = "Remove the cause; lvskeeper tries again by itself."
 _TRY_AGAIN: Final = (
     "Read `lvskeeper events -e resource_failed`, and repair the cause. Then run "
-    "`lvskeeper restart` here, or try it with `lvskeeper handover --force` on the master."
+    "`lvskeeper restart` here, which may bring the clients back to this director."
 )
 _NO_REACTION: Final = "The kernel keeps forwarding, but this process reacts to no failure."
 _OTHERS: Final = "New clients go to the other real servers, if any are up."
@@ -53,7 +53,7 @@ class ProblemKind(_Facts, Enum):
     PROCESS_SILENT = Cost.RISK, _NO_REACTION, _LOG, "RoleSilent", True
     PROCESS_DIES = Cost.RISK, "Each restart delays the reaction to a failure.", _LOG, "", True
 
-    ADDRESS_MISSING = Cost.OUTAGE, "Clients cannot reach it.", _DOCTOR, "KernelMismatch", True
+    ADDRESS_MISSING = Cost.OUTAGE, "Its clients get no answer.", _DOCTOR, "KernelMismatch", True
     ADDRESS_ON_BACKUP = Cost.RISK, _TWO_PLACES, _INSTANCE, "KernelMismatch", True
     ADDRESS_CLAIMED = (
         Cost.OUTAGE, _TWO_PLACES,
@@ -62,7 +62,7 @@ class ProblemKind(_Facts, Enum):
     TWO_MASTERS = Cost.OUTAGE, _TWO_PLACES, _DOCTOR, "TwoMasters", True
     UNHEALTHY_MASTER = (
         Cost.OUTAGE, "No healthy director has taken over, so clients come to this one and fail.",
-        "Repair what it tracks, on any director; `lvskeeper explain instance {}` has the details.",
+        "Repair what it tests, on either director; `lvskeeper explain instance {}` has details.",
         "InstanceImpaired",
     )  # fmt: skip
     INSTANCE_FAULT = (
@@ -70,8 +70,8 @@ class ProblemKind(_Facts, Enum):
         _INSTANCE, "InstanceFault",
     )  # fmt: skip
     INSTANCE_IMPAIRED = (
-        Cost.RISK, "It serves clients only while no healthy director does.", _INSTANCE,
-        "InstanceImpaired",
+        Cost.RISK, "This director is only the last resort: it is master if no healthy one can be.",
+        _INSTANCE, "InstanceImpaired",
     )  # fmt: skip
     TRACKER_FAILS = (
         Cost.RISK, "Whenever this director is master, clients that need what it tests fail.",
@@ -80,7 +80,7 @@ class ProblemKind(_Facts, Enum):
     TAKEOVER_HELD = Cost.RISK, "Clients stay with the present master meanwhile.", _INSTANCE
     NOTIFY_FAILED = (
         Cost.RISK, "If the script moves an address or starts a service, clients are not served.",
-        "Read its output in `lvskeeper events -e script_failed`, and run it by hand.",
+        "`lvskeeper events -e script_failed` names the script, with its output. Run that script.",
     )  # fmt: skip
     RESOURCE_FAILS = (
         Cost.OUTAGE, "Clients that need it are not served; lvskeeper keeps trying.",
@@ -97,7 +97,7 @@ class ProblemKind(_Facts, Enum):
         _TRY_AGAIN,
     )  # fmt: skip
     SILENT_LINK = (
-        Cost.RISK, "The director whose link fails cannot serve clients.", _DOCTOR, "SilentLink",
+        Cost.RISK, "Clients are served only by a director whose link works.", _DOCTOR, "SilentLink",
         True,
     )  # fmt: skip
     ADVERTS_MISSING = (
@@ -147,7 +147,7 @@ class ProblemKind(_Facts, Enum):
         "See `lvskeeper status --cluster`.", "NodesDiffer",
     )  # fmt: skip
     RELOAD_FAILED = (
-        Cost.RISK, "Clients are not served as the file says, and a restart may fail.",
+        Cost.RISK, "The daemon keeps serving, but not as the file says. A restart may fail.",
         "Run `lvskeeper check`, correct the file, and reload.", "ReloadFailed",
     )  # fmt: skip
     WEB_FAILS = (

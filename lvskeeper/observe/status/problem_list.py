@@ -69,6 +69,8 @@ class ProblemEntry(Struct, frozen=True):
     """The names of other things whose explanations show it."""
     is_idle: bool = False
     """Whether the clients that it would stop go to another director."""
+    is_ordered: bool = False
+    """Whether an operator has asked for it."""
 
     @property
     def cost(self) -> Cost:
@@ -100,7 +102,7 @@ def _problems(snapshot: Snapshot) -> Iterator[ProblemEntry]:
     yield from (_of_refusal(refusal, snapshot) for refusal in snapshot.refusals)
     if snapshot.director:
         yield from _of_services(snapshot.director, snapshot)
-        yield from _of_servers(snapshot.director.virtual_servers)
+        yield from _of_servers(_checked(snapshot.director))
         yield from _of_ipvs_process(snapshot.director)
     for session in snapshot.bfd.sessions if snapshot.bfd else ():
         if session.purpose == "configured" and session.state != "UP":
@@ -161,7 +163,8 @@ def _of_instance(instance: InstanceView) -> Iterator[ProblemEntry]:
         text = f"{who} does not take over"
         yield ProblemEntry(Kind.TAKEOVER_HELD, name, text, instance.restrained)
     for track in instance.tracks:
-        if track.failure and track.name in instance.lowered_by:
+        # The number in a file is a choice of the operator, and a service has problems of its own.
+        if track.name in instance.lowered_by and not (track.value or track.decision):
             text = f"{track.name} fails, and {who} is {instance.state} with priority"
             yield ProblemEntry(
                 Kind.TRACKER_FAILS, name, f"{text} {instance.priority}", track.failure
@@ -170,7 +173,10 @@ def _of_instance(instance: InstanceView) -> Iterator[ProblemEntry]:
 
 def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
     for resource in instance.resources:
-        who, lasted = f"resource {resource.name} of {instance.name}", resource.for_seconds
+        who, lasted = (
+            f"resource '{resource.name}' of instance {instance.name}",
+            resource.for_seconds,
+        )
         if resource.state == Phase.STARTING.value and resource.failures:
             kind, text = Kind.RESOURCE_FAILS, f"{who} does not start"
         elif resource.state == Phase.STOPPING.value and resource.failures:
@@ -214,6 +220,20 @@ def _gets_clients(virtual: VirtualView, snapshot: Snapshot) -> bool:
     return not (virtual.announce or virtual.suspends) or virtual.devices != {}
 
 
+def has_withdrawn(virtual: VirtualView) -> bool:
+    """Return whether a lost quorum has removed the addresses of *virtual*."""
+    return virtual.state == "weak" and virtual.announce and virtual.devices == {}
+
+
+def _checked(director: IpvsProcessView) -> list[VirtualView]:
+    """Return the services whose checks do not pause."""
+    return [
+        virtual
+        for virtual in director.virtual_servers
+        if not (virtual.suspends and virtual.devices == {})
+    ]
+
+
 def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[ProblemEntry]:
     virtuals = director.virtual_servers
     for rule in director.blocking:
@@ -228,17 +248,21 @@ def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[Prob
             affects=tuple(virtual.name for virtual in stopped),
             is_idle=not any(_gets_clients(virtual, snapshot) for virtual in stopped),
         )
-    for virtual in virtuals:
+    for virtual in _checked(director):
         name = virtual.name
         if virtual.state != "up":
             kind, words = _NOT_UP[virtual.state]
+            if has_withdrawn(virtual):
+                kind, words = Kind.SERVICE_DOWN, f"{words}, and so its address"
             yield ProblemEntry(
                 kind,
                 name,
                 f"{name} {words}",
                 _why_not_up(virtual),
                 virtual_age(virtual),
+                remedy=f"To end that, run `lvskeeper enable {name}`." if virtual.override else "",
                 is_idle=not _gets_clients(virtual, snapshot),
+                is_ordered=virtual.override is not None,
             )
         if virtual.silent and virtual.state != "down":
             text, is_idle = (
@@ -266,7 +290,7 @@ def _why_not_up(virtual: VirtualView) -> str:
     return f"{text}; serving weight {virtual.live}, quorum {virtual.gain_at}"
 
 
-def _of_servers(virtuals: tuple[VirtualView, ...]) -> Iterator[ProblemEntry]:
+def _of_servers(virtuals: list[VirtualView]) -> Iterator[ProblemEntry]:
     failing = [
         (virtual, server)
         for virtual in virtuals

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from lvskeeper.observe.status.problem_kinds import Cost
-from lvskeeper.observe.status.problem_list import ProblemEntry
+from lvskeeper.observe.status.problem_list import ProblemEntry, has_withdrawn
 from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.views.director import VirtualView
 from lvskeeper.observe.views.router import InstanceView
@@ -16,7 +16,7 @@ MAX_PROBLEMS: Final = 12
 
 def is_served(virtual: VirtualView) -> bool:
     """Return whether real servers answer the clients of *virtual*."""
-    return virtual.state in {"up", "weak"} and not virtual.silent
+    return virtual.state in {"up", "weak"} and not (virtual.silent or has_withdrawn(virtual))
 
 
 def is_bad(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> bool:

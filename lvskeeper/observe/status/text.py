@@ -143,13 +143,14 @@ def _instance_row(instance: InstanceView, delay: float, *, wide: bool) -> list[s
     master = instance.master and f"{instance.master} ({instance.master_priority})"
     if instance.state == "BACKUP" and not master:
         master = ", ".join(f"{peer.address} ({peer.priority})" for peer in instance.advertising)
+    advert = "" if instance.master_age is None else f"{format_age(instance.master_age + delay)} ago"
     row = [
         instance.name,
         instance.state,
         format_age(_plus(instance.for_seconds, delay)),
         f"{instance.priority}, impaired" if instance.impairments else str(instance.priority),
         "itself" if instance.held else master,
-        f"{format_age(instance.master_age + delay)} ago" if instance.master_age is not None else "",
+        advert + " (a copy)" if advert and instance.lacks_adverts else advert,
         in_words(instance.addresses, shown=4 if wide else 1),
         devices_of(instance),
     ]

@@ -79,7 +79,7 @@ def difference_lines(cluster: ClusterSummary) -> Iterator[str]:
     reported = any(not difference.servers for difference in cluster.differences)
     if not reported and len({node.configuration for node in cluster.nodes}) > 1:
         files = ", ".join(f"{node.configuration} on {node.name}" for node in cluster.nodes)
-        yield f"files differ: {files}"
+        yield f"note: the directors' files differ, which may be intended (checksums {files})"
     yield from order_lines(cluster.orders, MAX_ORDERS)
 
 

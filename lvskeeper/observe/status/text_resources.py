@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from lvskeeper.observe.status.explain import Reason
-from lvskeeper.observe.status.text_table import Section, format_age
+from lvskeeper.observe.status.text_table import Section, count, format_age
 from lvskeeper.observe.views.router import InstanceView, ResourceView
 from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import CONTROL
@@ -19,7 +19,7 @@ def resource_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> S
             instance.name,
             resource.state,
             format_age(resource.for_seconds + (age or 0.0)),
-            str(resource.failures),
+            str(resource.failures or ""),
             _why(resource),
         ]
         for instance in (router.instances if router else ())
@@ -39,5 +39,8 @@ def resource_reasons(instance: InstanceView, delay: float) -> Iterator[Reason]:
     for resource in instance.resources:
         lasted, why = format_age(resource.for_seconds + delay), _why(resource)
         text = f"resource {resource.name} has been {resource.state} for {lasted}"
-        lines = (Reason(CONTROL.sub(" ", line)) for line in resource.output.splitlines())
+        if resource.failures:
+            text += f", with {count(resource.failures, 'failure')} in a row"
+        output = resource.output or ("the command has printed nothing" if resource.failure else "")
+        lines = (Reason(CONTROL.sub(" ", line)) for line in output.splitlines())
         yield Reason(f"{text}; {why}" if why else text, tuple(lines))

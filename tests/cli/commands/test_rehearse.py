@@ -133,7 +133,7 @@ def test_a_mistake_gets_its_place_its_story_and_a_hint():
         "     0.0 s  script up fails on lb1",
         "     4.0 s  lb1 has priority 150 instead of 152",
         "      then  clients get no answer until the repair",
-        "  hint: Write `weight -51` for all nodes: then service is back within 7.6 s.",
+        "  hint: Write `weight -51` for all directors: then service is back within 7.6 s.",
         "1 warning in 12 single failures",
     ]
     assert (done.status, rehearse(text, "--strict").status) == (0, 1)
@@ -149,7 +149,7 @@ MISTAKES = {
     "nopreempt": (
         script(-60) + instance(TRACK, "nopreempt"),
         "weight -60", "lb2 has the higher priority then (100 to 90), but nopreempt",
-        "Write `weight impaired` for all nodes: then service is back within",
+        "Write `weight impaired` for all directors: then service is back within",
     ),
     "owner": (
         script(-60) + instance(TRACK).replace("150", "255"),
@@ -185,7 +185,7 @@ MISTAKES = {
     "vrid": (
         instance("@lb1 virtual_router_id 15"),
         "@lb1 virtual_router_id 15", "both have 192.0.2.10 all the time",
-        "Write `virtual_router_id 51` for lb1: then the nodes agree",
+        "Write `virtual_router_id 51` for lb1: then the directors agree",
     ),
     "password": (
         instance(only("lb1", password("first")), only("lb2", password("second"))),
@@ -216,17 +216,17 @@ MISTAKES = {
     ),
     "address of one node": (
         instance(vip="192.0.2.10\n@lb1 192.0.2.11/24"),
-        "@lb1 192.0.2.11/24", "only lb1 has 192.0.2.11", "Give all nodes the same virtual addr",
+        "@lb1 192.0.2.11/24", "only lb1 has 192.0.2.11", "Give all directors the same virtual addr",
     ),
     "service of one node": (
         instance() + service() + only("lb1", service(port=443)),
         "@lb1 virtual_server 192.0.2.10 443 {",
-        "tcp 192.0.2.10:443 gets no answer: lb2 has no such virtual server", "Give all nodes",
+        "tcp 192.0.2.10:443 gets no answer: lb2 has no such virtual server", "Give all directors",
     ),
     "gateway of NAT": (
         instance() + INSIDE + service(kind="NAT"),
         "vrrp_instance web {", "the real servers send their replies to 198.51.100.1",
-        "Put web and inside into one vrrp_sync_group on all nodes: then service is back",
+        "Put web and inside into one vrrp_sync_group on all directors: then service is back",
     ),
     "local address of FULLNAT": (
         instance() + INSIDE.replace("/24", "") + block("local_address_group lips", "198.51.100.1")
@@ -309,8 +309,8 @@ def test_the_time_without_service(text, failure, seconds):
 
 
 NO_NODE = (
-    "note: if script up fails on both, no node has 192.0.2.10; "
-    "`weight impaired` keeps one node serving"
+    "note: if script up fails on both, no director has 192.0.2.10; "
+    "`weight impaired` keeps one serving"
 )
 
 
@@ -348,9 +348,9 @@ def test_notes_name_what_no_fail_over_cures():
         NO_NODE,
         (
             "note: if only the master cannot reach the real servers, it keeps 192.0.2.10; "
-            "track_virtual_server lets another node take over"
+            "track_virtual_server lets another director take over"
         ),
-        "ok: 14 single failures played; except as noted, service is back within 4.6 s",
+        "ok: 14 single failures simulated; except as noted, service is back within 4.6 s",
     ]
 
 
@@ -366,7 +366,7 @@ def test_the_table():
         "| lb1 loses power | lb2 | 3.6 s | lb1 |",
         "| lvskeeper is stopped on lb1 | lb2 | 0.6 s | lb1 |",
         "| the VRRP process of lb1 dies | lb1 | 0.6 s | lb1 |",
-        "| script up fails on both | no node | until repaired | lb1, 3.4 s without service |",
+        "| script up fails on both | no director | until repaired | lb1, 3.4 s without service |",
         "| any other single failure | lb1 | no | lb1 |",
         "",
         "```",
@@ -413,7 +413,7 @@ def test_what_cannot_be_played():
     assert (missing.status, missing.out.splitlines()[-1]) == (2, "refused: 2 errors")
     assert not json.loads(command("rehearse", "-o", "json", "a.conf").out)["ok"]
     idle = rehearse(service())
-    assert (idle.status, idle.out) == (0, "nothing to play: there is no vrrp_instance\n")
+    assert (idle.status, idle.out) == (0, "nothing to simulate: there is no vrrp_instance\n")
     with pytest.raises(SystemExit, match="2"):
         command("rehearse", "-i", "x", "a.conf", "b.conf")
 
@@ -428,7 +428,9 @@ DEMAND = (
 def test_an_unknown_peer_is_not_guessed():
     done = rehearse(ALONE)
     assert done.status == 2
-    assert done.out.startswith(f"note: {DEMAND}\nnothing played: the file describes one node only")
+    assert done.out.startswith(
+        f"note: {DEMAND}\nnothing simulated: the file describes one director only"
+    )
     assert f"lb.conf: note: {DEMAND}\n" in command("check", "--elsewhere", "lb.conf").out
     assert f"note: {DEMAND}\n" in command("plan", "--against", "lb.conf", "lb.conf").out
 
@@ -519,3 +521,21 @@ def test_our_examples_survive_every_failure(given):
     done = command("rehearse", "--strict", *given)
     assert done.status == 0, done.out
     assert done.out.splitlines()[-1].startswith("ok: ")
+
+
+def test_a_start_that_fails_moves_the_address_for_good():
+    resource = block("vrrp_resource mail", 'start_command "/bin/true"', 'check_command "/bin/true"')
+    table = rehearse(resource + instance(block("resources", "mail")), "--table").out
+    assert "| resource mail does not start on lb1 | lb2 | 13.6 s | lb2 |" in table
+    assert "warning" not in table
+
+
+def test_copies_of_one_file_that_differ_keep_their_conditions():
+    text = instance().replace(
+        "virtual_router_id", "@lb2 virtual_router_id 9\n@lb1 virtual_router_id"
+    )
+    Path("a.conf").write_text(text)
+    Path("b.conf").write_text(f"{text}# a copy\n")
+    assert "Write `virtual_router_id" in command("rehearse", "a.conf", "b.conf").out
+    unnamed = command("rehearse", "-i", "x", "-i", "y", "a.conf").out
+    assert not unnamed.splitlines()[-1].startswith("ok")

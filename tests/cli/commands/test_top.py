@@ -79,7 +79,7 @@ def head(app: TopApp) -> str:
 async def test_keys_choose_the_tables_and_what_is_down_comes_first() -> None:
     daemon = await incident()
     async with driven(daemon) as (app, pilot):
-        assert "MASTER 1/1, real servers 1/2" in head(app)
+        assert "MASTER; 1 service up; 1 of 2 real servers up" in head(app)
         assert [row[0] for row in rows(app, "rs")] == ["198.51.100.2:8080", "198.51.100.1:8080"]
         assert [row[2] for row in rows(app, "rs")] == ["DOWN", "up"]
         assert rows(app, "rs")[0][-1].endswith("connect: connection refused")
@@ -148,9 +148,9 @@ async def test_a_small_terminal_shows_all_tables_and_their_lines() -> None:
     app = TopApp(daemon, 3600)
     async with app.run_test(size=(80, 24)) as pilot:
         await settle(app, pilot)
-        tabs = app.screen._compositor.render_strips()[1]
+        _verdict, _problem, tabs, *_ = app.screen._compositor.render_strips()
         assert "7 Sync" in "".join(part.text for part in tabs)
-        assert app.query_one("#table-rs", DataTable).size.height >= 14
+        assert app.query_one("#table-rs", DataTable).size.height >= 13
 
 
 async def test_a_small_terminal_shows_why_a_server_is_down_and_a_key_for_help() -> None:

@@ -108,7 +108,7 @@ async def test_a_failed_step_is_a_problem_until_its_repetition_succeeds(
     async with site(FakeIpvs(MAINLINE), tmp_path) as here:
         components = here.director._reconciler.components
         optional = [each for each in components if step == "after_table" or not each.REQUIRED]
-        names = [type(component).__name__ for component in optional]
+        names = [*dict.fromkeys(type(component).__name__ for component in optional)]
         for component in optional:
             let_fail(component)
         for text, wanted in ((EVERYTHING, EVERY_PART), (PLAIN, {"lvskeeper_handshakes"})):

@@ -125,7 +125,11 @@ def steps(spec: RouterSpec | None, run_dir: Path) -> list[tuple[str, str, bool]]
 
 def test_a_router_that_starts_adds_what_is_static_and_takes_part(tmp_path: Path) -> None:
     run("ip link add v0 type veth peer name v1")
-    joins = ("vrrp_instance a is added: 192.0.2.10, if it becomes master", "in place", True)
+    joins = (
+        "vrrp_instance a starts in lvskeeper: 192.0.2.10, if it becomes master",
+        "in place",
+        True,
+    )
     assert steps(router(HELD), tmp_path) == [
         ("add static address 192.0.2.1/24 dev v0", "in place", False),
         joins,

@@ -318,7 +318,7 @@ async def test_a_director_that_is_no_longer_watched_causes_no_fault(tmp_path: Pa
         run("ip link set lo up")
         async with role(tmp_path) as boss:
             await boss.apply(1, RouterSpec(instances=(config(1),), director_timeout=0.2))
-            await until(lambda: impairments() == ["director does not answer"])
+            await until(lambda: impairments() == ["the IPVS process does not answer"])
             # A reload that takes away the last virtual server takes the director away as well.
             await boss.apply(2, RouterSpec(instances=(config(1),)))
             await until(lambda: impairments()[1:] == ["none"])

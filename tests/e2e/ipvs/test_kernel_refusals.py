@@ -92,7 +92,7 @@ def test_a_real_server_that_the_kernel_refuses_is_absent_everywhere(site: Site) 
     site.kernel.refuses = True
     partly = site.reload(service(1, 2))
     assert partly.status == ExitStatus.KERNEL, partly
-    assert "the kernel refused 1 operation; lvskeeper tries again" in partly.err
+    assert "1 change failed; lvskeeper tries again" in partly.err
     assert f"- add destination 10.0.0.2:80 to {NAME}" in partly.err
     assert "  1/2  " in site.query("status", "vs").out
     lost = site.reload(service(3))
@@ -126,7 +126,7 @@ def test_an_address_and_a_sysctl_that_are_missing_are_named(site: Site) -> None:
     for text in ("net.ipv4.ip_forward is 0, not 1: ", "local address fd00::9 on back0: "):
         assert f"\n- {text}" in done.err
         assert f"PROBLEM: the kernel refuses: {text}" in shown
-        assert f"- the kernel refuses: {text}" in explained
+        assert f"PROBLEM: the kernel refuses: {text}" in explained
 
 
 def test_an_address_is_announced_only_while_the_kernel_serves_it(site: Site) -> None:

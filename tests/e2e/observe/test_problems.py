@@ -53,7 +53,7 @@ def a_script_that_must_not_succeed(folder):
         first.daemon.start()
         first.wait_for("vrrp_faults_changed")
         explained = first.command("explain", "instance", "front").stdout
-        assert "succeeds" in explained
+        assert "success counts as a failure" in explained
         assert "script failed" not in explained
         assert "ends when the script succeeds" not in explained
 

@@ -51,7 +51,7 @@ def test_status_of_a_master_and_its_backup(pair: Site) -> None:
 
 
 def test_the_head_names_the_roles_with_their_last_sign_of_life(pair: Site) -> None:
-    shown = ask(pair.daemon.run_dir, "status").out
+    shown = ask(pair.daemon.run_dir, "status", "-o", "wide").out
     assert f"router: pid {pair.daemon.role('router')}, up " in shown
     assert " last heartbeat " in shown
 
@@ -85,7 +85,7 @@ def test_explain_says_why_a_backup_is_no_master_and_what_would_change_that(pair:
     assert asked.out.startswith(f"On {os.uname().nodename}:\n")
     assert "192.0.2.1 is master with priority 150; last advert " in asked.out
     assert "its priority is 100: lower than the master's" in asked.out
-    assert "- 192.0.2.1 resigns, or sends no advert for " in asked.out
+    assert "- if 192.0.2.1 resigns, or sends no advert for " in asked.out
     assert "- its priority rises above 150" in asked.out
 
 

@@ -70,4 +70,5 @@ def test_a_reload_opens_the_pages_to_the_permitted_networks_only(tmp_path):
             assert "PROBLEM: web_listen: cannot listen" in first.command("status").stdout
         assert curl(site, f"https://lb1:{PORT}/metrics", *trust)[0] == "000"
         done = configure(first, f"web_listen {OTHER}", f"web_allow {PERMITTED}")
-        assert f"this machine does not have the address {OTHER}" in done.stdout + done.stderr
+        assert f"this machine does not have the address {OTHER}" in done.stderr
+        assert done.returncode == 0  # the address may come later

@@ -53,7 +53,7 @@ def test_an_order_and_its_end_hold_on_both_when_the_command_returns(pair):
     assert one.command("enable", "192.0.2.10:80").returncode == 0
     assert one.weights() == two.weights() == BOTH
 
-    shown = two.command("status").stdout
+    shown = two.command("status", "-o", "wide").stdout
     assert "director lb1: lvskeeper " in shown
     assert "director lb2 (this one): lvskeeper " in shown
     assert "orders differ" not in shown
@@ -127,7 +127,7 @@ def test_a_director_that_was_away_fetches_orders_and_does_not_revive_ended_ones(
     two.shut_down()
     done = one.command("undrain", FIRST)
     assert done.returncode == 10
-    assert "lb2 does not have the order yet, and fetches it when it can" in done.stderr
+    assert "cannot reach lb2 (Connection refused). It gets the order" in done.stderr
     assert one.command("weight", SECOND, "7").returncode == 10
     one.shut_down()
 

@@ -130,7 +130,7 @@ def test_a_router_alone_needs_no_plan_of_tables(tmp_path: Path) -> None:
     assert (done.returncode, done.stdout) == (
         0,
         (
-            "waiting: vrrp_instance VI_1 is added: 192.0.2.100, if it becomes master\n"
+            "waiting: vrrp_instance VI_1 starts in lvskeeper: 192.0.2.100, if it becomes master\n"
             "nothing to do: the kernel is as configured\n"
         ),
     )

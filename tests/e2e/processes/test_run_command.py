@@ -262,7 +262,7 @@ def test_a_dry_run_is_beside_the_daemon_and_takes_nothing_of_it(unit: Unit, tmp_
         dry.wait_for("daemon_ready .*vrrp_instances=0")
         own = dry.run_dir.with_name("run-dry-run")
         wait_until((own / "control.sock").exists, dry.text)
-        assert ", dry run that changes nothing\n" in command("status", "--run-dir", own).out
+        assert "is a dry run that changes nothing\n" in command("status", "--run-dir", own).out
         assert dry.stop() == 0
     assert unit.router == router
     assert unit.daemon.process.poll() is None

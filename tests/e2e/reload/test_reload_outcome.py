@@ -72,7 +72,7 @@ def a_misspelt_interface_is_refused(folder: Path) -> None:
             assert _command(it, "check", str(it.daemon.file)).returncode == ExitStatus.CONFIG
             assert "note: a reload refuses this file: " in _plan(it)
         shown = _ask(it, "status").stdout
-        assert "ago: the file has 1 error; nothing was changed" in shown
+        assert "has failed: the file has 1 error; nothing was changed" in shown
         assert _metric(it) == '{result="refused"} 0.0'
         assert VIP in it.addresses()
         assert it.daemon.events("vrrp_state_changed", "vips_released", since=since) == []

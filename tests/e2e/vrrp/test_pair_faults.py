@@ -96,7 +96,7 @@ def received_one_way(folder: Path) -> None:
         why = it.daemon.wait_for("vrrp_report", since=asked).fields["why"]
         assert re.search(
             r"contention for [\d.]+ m?s between 192\.0\.2\.1 .* and 192\.0\.2\.2 .*: "
-            r"192\.0\.2\.2 should step down \(higher priority\)", why,
+            r"192\.0\.2\.2 should step down \(its priority is lower\)", why,
         ), why  # fmt: skip
         it.lan.heal(it.lan.theirs)
         ended = it.daemon.wait_for("vrrp_contention_ended", since=since)

@@ -77,7 +77,7 @@ def without_the_keyword(folder):
             assert ProblemKind.TWO_MASTERS in {it.kind for it in list_problems(director.snapshot())}
         problem = "PROBLEM: instance front has two masters: lb1 and lb2 each report"
         assert problem in first.command("status").stdout
-        assert "PROBLEM: there have been two masters" in explained(second)
+        assert "PROBLEM: instance front has two masters" in explained(second)
         nodes = " ".join(first.command("status", "--cluster").stdout.split())
         assert problem in nodes
         assert "front MASTER (150) MASTER (120)" in nodes

@@ -24,7 +24,7 @@ virtual_server {VIP} 80 {{
   }}
 }}
 """
-FAULT = "director does not answer"
+FAULT = "the IPVS process does not answer"
 
 
 def test_a_stuck_director_costs_the_mastership_until_it_answers(tmp_path: Path) -> None:

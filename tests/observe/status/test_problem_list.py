@@ -85,3 +85,19 @@ def test_an_overview_names_the_command_for_the_other_problems():
     problems = list_problems(cases()[ProblemKind.SERVER_DOWN]) * (MAX_PROBLEMS + 2)
     *_, last = problem_lines(problems)
     assert last == "and 2 more: `lvskeeper explain` lists all problems"
+
+
+def test_a_lost_quorum_that_removes_the_address_is_a_service_that_is_down():
+    snapshot = made.with_service(after(), quorum=False, announce=True, devices={})
+    assert [problem.kind for problem in list_problems(snapshot)] == [ProblemKind.SERVICE_DOWN]
+    assert "0 of 1 service up" in render_status(snapshot, snapshot.daemon.taken)
+
+
+def test_servers_whose_checks_pause_are_no_problem():
+    snapshot = after(made.all_servers_fail, made.follows)
+    assert list_problems(made.with_service(snapshot, suspends=True, devices={})) == []
+
+
+def test_each_tracked_object_that_lowers_the_priority_is_a_problem():
+    (problem,) = list_problems(after(made.script_fails))
+    assert (problem.kind, problem.cause) == (ProblemKind.TRACKER_FAILS, "")

@@ -2,8 +2,8 @@
 
 A session is a fenced block of the kind ``console``: lines that begin with ``# `` are commands, the
 lines behind each are what it prints. ``...`` alone on a line stands for any lines, at the end of a
-line for any rest of it. Times, lengths of time, process ids and versions are all alike, and so are
-spaces: columns are as wide as what they hold.
+line for any rest of it. Times, lengths of time, process ids, hosts and versions are all alike, and
+so are spaces: columns are as wide as what they hold.
 """
 
 import contextlib
@@ -26,6 +26,7 @@ _VARYING: Final = (
     (r"\bpid \d+", "PID"),
     (r"\blvskeeper \d+\.\d+\.[\w.+]+(?: on [^ ,]+)?", "VERSION"),
     (r"^On \S+:$", "HOST"),
+    (r"^\S+(?=: .*; (?:no|\d+) problems?$)", "HOST"),
 )
 
 

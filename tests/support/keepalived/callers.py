@@ -522,7 +522,7 @@ def commands_find_the_daemon():
     done = sh(f"{LVSKEEPER} status")
     assert done.returncode == 7
     option = re.search(r"(--run-dir \S+) .*two.conf", done.stderr)[1]
-    assert "/tmp/two.conf" in sh(f"{LVSKEEPER} status {option}").stdout
+    assert "/tmp/two.conf" in sh(f"{LVSKEEPER} status -o wide {option}").stdout
 
 
 @own

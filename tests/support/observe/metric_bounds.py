@@ -259,6 +259,10 @@ SANE: Mapping[str, Judge] = {
     # These tests never reload.
     "lvskeeper_last_reload_successful": each(0, 0),
     "lvskeeper_last_reload_age_seconds": each(0, 0),
+    "lvskeeper_problems": each(0, 0),
+    "lvskeeper_web_refused_total": each(1, 0),
+    "lvskeeper_vrrp_resource_started": each(0, 0),
+    "lvskeeper_vrrp_resource_failures": each(0, 0),
     "lvskeeper_role_answers": each(2, 1),
     "lvskeeper_kernel_refusals": each(1, 0),
     "lvskeeper_role_uptime_seconds": each(2, 1, LIFE),

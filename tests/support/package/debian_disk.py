@@ -97,7 +97,7 @@ def disk_with(package: Path, release: str, script: str = "") -> Disk:
             if script:
                 clone_into(machine.root)
                 assert machine.enter("sh", "-ec", script, log=sys.stderr) == 0, "the script failed"
-            machine.chroot("sh", "-c", "apt-get clean; rm -r /tmp/* /var/lib/apt/lists/*")
+            machine.chroot("sh", "-c", "apt-get clean; rm -rf /tmp/* /var/lib/apt/lists/*")
             _make_bootable(machine, kernel)
             draft = image.with_suffix(".new")
             draft.unlink(missing_ok=True)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 UPDATE_DELAY: Final = 0.05
 """Seconds from a transition to the update of the sockets. Several transitions often come together.
 """
-UNHEARD: Final = "it claims the addresses after each advert, but its own adverts do not arrive here"
+UNHEARD: Final = "it claims the addresses after each of our adverts, and none of its own arrives"
 """The reason given when a rival is treated as a second master."""
 
 

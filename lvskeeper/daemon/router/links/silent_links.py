@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 REPORT_DELAY: Final = 2.0
 """Seconds for which heartbeats must pass on another link only; the tests have ended by then."""
 
-_CHECK_PORTS: Final = "check the switch ports, VLANs and bridges of both directors"
 _CHECK_FILTERS: Final = "look for a silent link, and for a firewall that drops IP protocol 112"
 
 
@@ -123,7 +122,7 @@ class SilentLinks(Component):
         for key, instance in self._instances.machines.items():
             node = watch.copies.only_copies(key, instance.master_interval, now)
             if node is not None and (name := watch.spec.names.get(node)):
-                yield key, self._missing_adverts(key, f"the heartbeats of {name} bring copies")
+                yield key, self._missing_adverts(key, f"{name} sends copies over another link")
 
     def _missing_adverts(self, key: InstanceKey, why: str) -> _Finding:
         name, where = self._instances.runtimes[key].name, key.interface or "any interface"
@@ -137,12 +136,16 @@ class SilentLinks(Component):
     def _of_links(self, watch: "LinkWatch", now: float) -> Iterator[tuple[object, _Finding]]:
         for link in watch.links.values():
             for peer in _silent_peers(watch, link, now):
-                name, result = watch.spec.names[peer.node], _result(watch, link, peer, now)
+                name, (result, suspect) = (
+                    watch.spec.names[peer.node],
+                    _result(watch, link, peer, now),
+                )
                 # Some networks never carry heartbeats, such as the second one in a cloud.
                 if link.name in peer.echoes or link.failed:
                     text = f"no heartbeats pass to and from {name} on {link.name}: {result}"
+                    hint = f"check the switch port, VLAN and bridge of {link.name} on {suspect}"
                     yield (link.name, name), _Finding(
-                        ProblemView(text, _CHECK_PORTS, keyword=SILENT_LINK),
+                        ProblemView(text, hint, keyword=SILENT_LINK),
                         events.VrrpLinkSilent(link.name, name, result),
                         events.VrrpLinkBack(link.name, name),
                     )  # fmt: skip
@@ -182,7 +185,7 @@ class SilentLinks(Component):
                 if working := [link.name for link in passing if link not in silent]:
                     yield f"heartbeats pass to and from {name} on {in_words(working)}"
                 for link in silent:
-                    result = _result(watch, link, peer, now)
+                    result, _ = _result(watch, link, peer, now)
                     yield f"no heartbeats pass to and from {name} on {link.name}: {result}"
         left = evidence.comparison.returns_at - now
         if left > 0 and all(link.is_whole for link in watch.links_of(evidence.unit.links)):
@@ -210,17 +213,23 @@ def _silent_peers(watch: "LinkWatch", link: "Link", now: float) -> list["Peer"]:
     ]
 
 
-def _result(watch: "LinkWatch", link: "Link", peer: "Peer", now: float) -> str:
-    """Return what the tests of both directors have shown."""
+def _result(watch: "LinkWatch", link: "Link", peer: "Peer", now: float) -> tuple[str, str]:
+    """Return what the tests of both directors have shown, and where to look for the fault."""
     keys = (unit.members[0] for unit in watch.spec.units if link.name in unit.links)
     rivals = (rival for key in keys for rival in watch.rivals(key, now) if rival.peer is peer)
     theirs, name = next((rival.reported for rival in rivals), None), watch.spec.names[peer.node]
     reach = theirs.detail.condition.reach if theirs and theirs.detail else None
     fails = reach.lost_links if reach else theirs and theirs.report.failed
-    if link.failed:
-        return "neither gets an answer there" if fails else "this director gets no answer there"
-    if fails:
-        return f"{name} gets no answer there"
+    both = "both directors"
+    if link.failed and fails:
+        return "neither gets an answer there", both
+    if link.failed or fails:
+        suspect = name if fails else "this director"
+        return f"{suspect} gets no answer there", suspect
     if reach and link.gateways and link.has_lost_gateway is not bool(reach.lost_gateways):
-        return f"{'this director' if link.has_lost_gateway else name} does not reach the gateway"
-    return "both get answers from other machines" if link.neighbours else "no neighbour is known"
+        suspect = "this director" if link.has_lost_gateway else name
+        return f"{suspect} does not reach the gateway", suspect
+    return (
+        "both get answers from other machines" if link.neighbours else "no neighbour is known",
+        both,
+    )

@@ -78,6 +78,8 @@ class VrrpNotifier:
             # stop.
             if group.spec.name not in groups and names.keys().isdisjoint(group.spec.members):
                 self.deleted("GROUP", group.spec.name, 0, group.notifies)
+        for subject, _ in _scripted(self._spec) - _scripted(spec):
+            self._failures[subject] = {}
         self._spec = spec
         self._mail_settings = msgspec.Raw(msgspec.json.encode(spec.mail))
         self._groups = groups
@@ -240,6 +242,7 @@ class VrrpNotifier:
         self._keywords[subject] = {
             started.argv: f"notify_{word.lower()}" if started is script else "notify"
             for started in scripts
+            if word == "MASTER"  # the others often fail because there is nothing to stop
         }
         self._failures[subject] = {}
         self._scripts.submit(subject, scripts, facts, passing=False)
@@ -280,7 +283,7 @@ class VrrpNotifier:
             self._failures[outcome.subject][keyword] = "" if outcome.ok else how_it_failed(outcome)
 
     def problems(self) -> Iterator[ProblemView]:
-        """Yield the scripts of each present state that have failed; none runs a second time."""
+        """Yield the scripts of each master that have failed; none runs a second time."""
         subjects = [(f"instance {name}", name) for name in self._last]
         subjects += ((f"group {name}", names[0]) for name, names in self._members.items() if names)
         for subject, instance in subjects:
@@ -288,3 +291,10 @@ class VrrpNotifier:
                 if how:
                     text = f"{keyword} of {subject} has failed, and is not run again: {how}"
                     yield ProblemView(text, part=instance, keyword=NOTIFY)
+
+
+def _scripted(spec: RouterSpec) -> set[tuple[str, Notifies]]:
+    """Return each instance and group with its scripts."""
+    return {(f"instance {config.spec.name}", config.notifies) for config in spec.instances} | {
+        (f"group {group.spec.name}", group.notifies) for group in spec.groups
+    }

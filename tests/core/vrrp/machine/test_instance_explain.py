@@ -26,7 +26,7 @@ def test_impaired() -> None:
     vi.on(ev.Faulted(Fault(FaultKind.DIRECTOR)), 104.0)
     assert explain(vi, 104.0) == (
         "MASTER: priority 1 instead of 100; no other master advertises; serves only while no "
-        "healthy router does: director does not answer"
+        "healthy router does: the IPVS process does not answer"
     )
 
 
@@ -36,7 +36,7 @@ def test_master() -> None:
     vi.on_advert(advert(50), LOW, 104.0)
     assert explain(vi, 109.0) == (
         "MASTER: priority 100; contention for 5.0 s between 192.0.2.2 (priority 100, every 1 s) "
-        "and 192.0.2.1 (priority 50, every 1 s): 192.0.2.1 should step down (higher priority)"
+        "and 192.0.2.1 (priority 50, every 1 s): 192.0.2.1 should step down (its priority is lower)"
     )
 
 

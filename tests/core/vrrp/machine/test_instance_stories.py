@@ -145,7 +145,7 @@ def test_a_master_shows_who_claims_its_addresses_and_who_is_to_yield() -> None:
     assert contention.since == 110.0
     assert str(contention) == (
         "192.0.2.2 (priority 100, every 1 s) and 192.0.2.3 (priority 50, every 1 s): "
-        "192.0.2.3 should step down (higher priority)"
+        "192.0.2.3 should step down (its priority is lower)"
     )
 
 
