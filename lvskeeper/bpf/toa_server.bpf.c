@@ -5,7 +5,7 @@
  * return it to the application, also from accept().
  *
  * That packet may have no room for the option: with TCP_DEFER_ACCEPT it is the client's first data. So
- * listening sockets save the SYN, which has the option too.
+ * listening sockets save the SYN, which has the option too unless the client's own options fill it.
  */
 #include <stdbool.h>
 #include <linux/bpf.h>

@@ -93,7 +93,7 @@ def main() -> int:
 def _show(state: toa_server.ServerState | None, output: str) -> int:
     listeners = deferring_listeners() if state else []
     if output == "json":
-        more = asdict(state) | {"needs_restart": listeners} if state else {}
+        more = asdict(state) | {"deferring_listeners": listeners} if state else {}
         print(json.dumps({"enabled": state is not None} | more))
     elif state is None:
         print("TOA is not enabled")
@@ -104,7 +104,9 @@ def _show(state: toa_server.ServerState | None, output: str) -> int:
             print(f"  {value:>12} {_MEANINGS[name]}")
         for listener in listeners:
             print(
-                f"restart {listener}: it uses TCP_DEFER_ACCEPT, and sees the LIP for some clients"
+                f"{listener} sees the LIP for some clients, because it uses TCP_DEFER_ACCEPT\n"
+                "  -> Apache: write `AcceptFilter https none` and `AcceptFilter http none`. "
+                "nginx: remove `deferred`. Then restart it."
             )
     return ExitStatus.OK if state else ExitStatus.ATTENTION
 

@@ -57,7 +57,7 @@ def test_enable_status_and_disable(toa, room):
     assert status == 0
     assert text.startswith("trusted directors: 10.0.0.10/32, fd00::/64\nhandshakes:\n")
     shown = json.loads(toa("status", "-o", "json")[1])
-    assert isinstance(shown.pop("needs_restart"), list)
+    assert isinstance(shown.pop("deferring_listeners"), list)
     assert shown == {
         "enabled": True,
         "trusted": ["10.0.0.10/32", "fd00::/64"],

@@ -2,7 +2,9 @@
 
 With ``TCP_DEFER_ACCEPT``, the first data completes the handshake, and that may have no room for
 the option. The programs then read the SYN, which only a socket saves that began to listen after
-they were attached. Only the standard library is imported, as in the whole package for real servers.
+they were attached. With IPv6, the SYN of some clients has no room either.
+
+Only the standard library is imported, as in the whole package for real servers.
 """
 
 import contextlib
@@ -56,7 +58,8 @@ def _port_if_deferring(pid: int, number: int) -> int:
                 copy.getsockopt(socket.IPPROTO_TCP, option)
                 for option in (socket.TCP_DEFER_ACCEPT, _TCP_SAVE_SYN)
             )
-            return int(copy.getsockname()[1]) if defers and not saves else 0
+            can_miss = not saves or copy.family is socket.AF_INET6
+            return int(copy.getsockname()[1]) if defers and can_miss else 0
     finally:
         os.close(process)
 

@@ -110,7 +110,8 @@ def test_a_deferring_listener_gets_the_client_from_the_syn_after_a_restart(
 ):
     def listen():
         with room.joined(), namespace(network.name(SERVER)):
-            made = socket.create_server(("::", OTHER_PORT), family=AF_INET6, dualstack_ipv6=True)
+            family = AF_INET6 if ":" in lip else socket.AF_INET
+            made = socket.create_server(("", OTHER_PORT), family=family)
         made.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 30)
         made.settimeout(LIMIT)
         return made
@@ -122,7 +123,7 @@ def test_a_deferring_listener_gets_the_client_from_the_syn_after_a_restart(
         accepted, (address, *_) = listener.accept()
         accepted.close()
         status = run(f"ip netns exec {network.name(SERVER)} {sys.executable} -c '{LIST}'")
-        return address.removeprefix("::ffff:"), f"on port {OTHER_PORT}" in status
+        return address, f"on port {OTHER_PORT}" in status
 
     with contextlib.ExitStack() as stack:
         with listen() as older:
@@ -130,7 +131,7 @@ def test_a_deferring_listener_gets_the_client_from_the_syn_after_a_restart(
             stack.callback(disable, room.pins)
             assert seen_by(older) == (lip, True)
         with listen() as newer:
-            assert seen_by(newer) == (client, False)
+            assert seen_by(newer) == (client, ":" in lip)
 
 
 def test_enable_again_changes_the_trust_and_keeps_counters(handshake, enabled):
