@@ -109,7 +109,7 @@ other_system() {
     done
     local hint="install them with your package manager; on Debian 12 or newer it happens by itself"
     if [ "$purpose" = build ] && command -v dnf >/dev/null; then
-        hint="dnf --enablerepo=crb install git clang libbpf-devel rpm-build; Fedora has no crb"
+        hint="dnf --enablerepo=crb install git clang libbpf-devel rpm-build; docs/install.md has the name of crb on RHEL and Fedora"
     fi
     [ "${#missing[@]}" = 0 ] || fail "not on this system: ${missing[*]}" "$hint"
 }

@@ -97,5 +97,5 @@ move_to $home
 
 version=$(basename "$wheel" | cut -d- -f2)
 archive=dist/lvskeeper-$version-x86_64.tar.gz
-tar cz --owner=0 --group=0 -f "$archive" -C "$root" opt
+tar cz --owner=0 --group=0 -f "$archive" -C "$root" opt/lvskeeper # /opt may be a link
 echo "$archive"

@@ -4,6 +4,7 @@
 %global libpython %(%{interpreter} -c 'import sysconfig; print(sysconfig.get_config_var("INSTSONAME"))')
 %global step /usr/lib/lvskeeper/bin/package-step
 %global drop_in /usr/lib/systemd/system/keepalived.service.d/lvskeeper.conf
+%global protected /etc/dnf/protected.d/lvskeeper-keepalived.conf
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
@@ -38,6 +39,9 @@ The IPVS table and its connections stay both times.
 
 %install
 install -D -m 644 %{_sourcedir}/packaging/keepalived/unit.conf %{buildroot}%{drop_in}
+# After a refused way back, dnf would still erase these packages' dependencies, such as Python
+install -d %{buildroot}/etc/dnf/protected.d
+printf 'lvskeeper\nkeepalived\n' >%{buildroot}%{protected}
 ZSH_FUNCTIONS=/usr/share/zsh/site-functions %{_sourcedir}/packaging/stage.sh %{buildroot}
 install -d %{buildroot}/run/lvskeeper %{buildroot}/var/lib/lvskeeper %{buildroot}/var/log/lvskeeper
 
@@ -135,6 +139,7 @@ systemctl daemon-reload || :
 %files keepalived
 %dir /usr/lib/systemd/system/keepalived.service.d
 %{drop_in}
+%config %{protected}
 
 %files
 %attr(750,root,lvskeeper) %dir /etc/lvskeeper

@@ -37,7 +37,7 @@ CONTAINERFILE: Final = ROOT / "packaging/Containerfile"
 UNIT: Final = ROOT / "packaging/lvskeeper-container.service"
 CAPABILITIES: Final = re.findall(r"--cap-add (\w+)", UNIT.read_text())
 """What its documentation says that it needs."""
-BITS: Final = {"NET_ADMIN": 12, "NET_RAW": 13}
+BITS: Final = {"KILL": 5, "NET_ADMIN": 12, "NET_RAW": 13}
 """Of linux/capability.h."""
 USUAL: Final = (
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD",

@@ -3,6 +3,7 @@
 import argparse
 import os
 import re
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -77,6 +78,9 @@ def run(args: argparse.Namespace) -> int:
             status=ExitStatus.REFUSED,
             hint="Use that service, or remove the package first.",
         )
+    if not (args.toa or shutil.which("systemd-sysusers")):
+        message, hint = "this systemd is too old for the units", "Start `lvskeeper run` at boot."
+        raise OperatorError(message, status=ExitStatus.UNSUPPORTED, hint=hint)
     editable = {"lvskeeper-toa.default": _TOA_SETTINGS} if args.toa else _EDITABLE
     files |= {name: path for name, path in editable.items() if not path.exists()}
     _install(files)
