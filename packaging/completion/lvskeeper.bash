@@ -298,7 +298,7 @@ _lvskeeper() {
             if [[ $cur == -* ]]; then
                 COMPREPLY=($(compgen -W '-h --help -o --output --watch --cluster --is-master --is-serving --names --run-dir' -- "$cur"))
             else
-                COMPREPLY=($(compgen -W 'vs rs vrrp bfd checks overrides drains access denials lips sync' -- "$cur"))
+                COMPREPLY=($(compgen -W 'vs rs vrrp bfd checks overrides drains access denials lips sync resources' -- "$cur"))
             fi
             ;;
         'explain')

@@ -147,7 +147,7 @@ complete -c lvskeeper -n '__fish_seen_subcommand_from status' -l is-master -x -a
 complete -c lvskeeper -n '__fish_seen_subcommand_from status' -l is-serving -x -a '(lvskeeper status --names vs 2>/dev/null)' -d 'print nothing'
 complete -c lvskeeper -n '__fish_seen_subcommand_from status' -l names -x -a 'vs rs instance bfd' -d 'print only the names of virtual servers, real servers, VRRP instances or BFD sessions, one a line'
 complete -c lvskeeper -n '__fish_seen_subcommand_from status' -l run-dir -x -a '(__fish_complete_directories)' -d 'runtime directory of the daemon'
-complete -c lvskeeper -n '__fish_seen_subcommand_from status' -a 'vs rs vrrp bfd checks overrides drains access denials lips sync'
+complete -c lvskeeper -n '__fish_seen_subcommand_from status' -a 'vs rs vrrp bfd checks overrides drains access denials lips sync resources'
 complete -c lvskeeper -n '__fish_seen_subcommand_from explain' -s h -l help -d 'show this help message and exit'
 complete -c lvskeeper -n '__fish_seen_subcommand_from explain' -s o -l output -x -a 'text json' -d 'form of the output'
 complete -c lvskeeper -n '__fish_seen_subcommand_from explain' -l run-dir -x -a '(__fish_complete_directories)' -d 'runtime directory of the daemon'

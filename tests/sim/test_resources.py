@@ -8,6 +8,7 @@ import pytest
 from sim.election.setups import KEEPALIVED, Setup
 from sim.election.story import simulate
 
+from lvskeeper.core.resources.chain import FAILED_STOP_TIME
 from lvskeeper.core.resources.resource import LONGEST_PAUSE
 
 FAILS, HANGS = (0.1, False), (inf, False)
@@ -28,7 +29,7 @@ def story(test, resources, **shape):
 
     async def work(site):
         await site.start()
-        await site.run(10)
+        await site.run(10 + 4 * site.setup.resource_time + site.setup.startup_delay)
         assert serving(site) is site.holders[0]
         await test(site, *sorted(site.machines, key=lambda machine: machine not in site.holders))
 
@@ -52,7 +53,7 @@ def calls(machine, since, *actions):
 
 @shapes
 @pytest.mark.parametrize(
-    ("move", "seconds"), [*product(("handover", "stop", "program_dies"), (0.1, 2))]
+    ("move", "seconds"), [*product(("handover", "stop"), (0.1, 4)), ("program_dies", 2)]
 )
 def test_a_planned_move_stops_in_reverse_order_before_it_starts(shape, move, seconds):
     async def test(site, master, backup):
@@ -271,3 +272,46 @@ def test_a_second_master_that_lasts_causes_few_calls():
         assert 2 <= len(calls(master, began, "start")) <= 15
 
     story(test, ("address",))
+
+
+@pytest.mark.parametrize("weight", ["0", "impaired"])
+def test_a_failed_master_whose_stop_hangs_delays_the_start_only_briefly(weight):
+    async def test(site, master, backup):
+        master.commands["stop"] = HANGS
+        await site.run(3 + FAILED_STOP_TIME, "program_dies@a")
+        assert serving(site) is backup
+
+    story(test, SERVICE, weight=weight)
+
+
+def test_a_director_that_still_fails_replaces_a_lowered_master_only_once():
+    async def test(site, master, backup):
+        master.commands["start"] = FAILS
+        master.runs.clear()
+        await site.run(30)
+        began = site.loop.time()
+        await site.run(120, "program_dies@b")
+        assert [name for _, name in site.takeovers(began)] == [master.name, backup.name]
+
+    story(test, SERVICE, weight="-10")
+
+
+def test_a_third_director_in_fault_does_not_keep_the_role_from_the_last_caller():
+    async def test(site, master, *_):
+        await site.run(5, "program_dies@c")
+        for machine in site.machines:
+            machine.commands = {"start": FAILS, "check": FAILS}
+        await site.run(60)
+        assert site.holders == [master]
+
+    story(test, CLOUD, priorities=(150, 120, 100), weight="0")
+
+
+def test_the_startup_delay_of_a_crashed_master_delays_no_start():
+    async def test(site, master, backup):
+        await site.run(1, "power_off@a")
+        master.start()
+        await site.run(8)
+        assert serving(site) is backup
+
+    story(test, SERVICE, lines="nopreempt", startup_delay=20)

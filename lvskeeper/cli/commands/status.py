@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
 PARTS: Final = (
     "vs", "rs", "vrrp", "bfd", "checks", "overrides", "drains", "access", "denials", "lips", "sync",
+    "resources",
 )  # fmt: skip
 CLEAR: Final = "\x1b[H\x1b[2J"
 """Clears a terminal."""
@@ -26,9 +27,10 @@ WATCH_INTERVAL: Final = 2.0
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``status``."""
     parser.add_argument(
-        "part", nargs="?", choices=PARTS,
-        help="show only virtual servers, real servers, VRRP, BFD, checks, overrides (drains is "
-        "another name for them), refused packets, denied clients, local addresses, or state sync",
+        "part", nargs="?", choices=PARTS, metavar="PART",
+        help="show only one table: vs (virtual servers), rs (real servers), vrrp, bfd, checks, "
+        "overrides or drains, access (refused packets), denials, lips (local addresses), sync, or "
+        "resources",
     )  # fmt: skip
     parser.add_argument(
         "-o", "--output", choices=("table", "wide", "json"), default="table",

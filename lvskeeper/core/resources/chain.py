@@ -15,6 +15,8 @@ from lvskeeper.units import Address
 
 PEER_TIMEOUT: Final = 2.5
 """Seconds after its last answer at which a peer counts as dead, so that no start waits for it."""
+FAILED_STOP_TIME: Final = 5.0
+"""Seconds that a new master waits for the stop of a director that has failed."""
 ANSWER_TIME: Final = 0.2
 """Seconds that a new master gives its peers for their first answer."""
 
@@ -57,6 +59,8 @@ class Peer(NamedTuple):
     received: float
     lead: int
     """By how much its priority is higher than that of this director."""
+    able: bool
+    """Whether it can be master."""
 
 
 @final
@@ -71,6 +75,8 @@ class Chain:
         self._starts, self._starts_of_peers = 0, dict[Address, int]()
         self._has_worked = False
         """Whether all have worked here, and on no peer since."""
+        self._has_failed_again = False
+        """Whether it has taken the role back in vain."""
 
     @property
     def stop_time(self) -> float:
@@ -85,10 +91,11 @@ class Chain:
     def _works(self) -> bool:
         return all(found.works for found in self._wanted)
 
-    def published(self, now: float) -> Resources:
-        """Return what the peers may know."""
+    def published(self, now: float, *, has_failed: bool) -> Resources:
+        """Return what the peers may know; with *has_failed*, the instance is not healthy."""
         is_master = self.role is Role.MASTER
-        in_time = is_master or now - self._role_since < self.stop_time
+        limit = min(self.stop_time, FAILED_STOP_TIME) if has_failed else self.stop_time
+        in_time = is_master or now - self._role_since < limit
         may_run = any(found.may_run for found in self.resources)
         return Resources(
             started=is_master and all(found.phase is Phase.STARTED for found in self._wanted),
@@ -138,6 +145,7 @@ class Chain:
         if self.role is Role.MASTER:
             self._has_worked |= self._works
             if failed := [found for found in self._wanted if found.failures >= found.spec.attempts]:
+                self._has_failed_again |= self.mark is Mark.WAITS
                 self.mark, self.culprit = Mark.IMPAIRED, failed[0].spec.name
             elif self._works:
                 self.mark = Mark.NONE
@@ -147,17 +155,22 @@ class Chain:
                 self.mark = Mark.WAITS
         if all(found.spec.name != self.culprit for found in self._wanted):
             self.mark = Mark.NONE
+        self._has_failed_again &= self.mark is not Mark.NONE
 
     def _may_try_again(self, now: float) -> bool:
         """Return whether an impaired director may replace a master that fails."""
-        if not self._peers:  # keepalived, or a file without resources
-            return self.role is Role.OTHER and now - self._role_since > PEER_TIMEOUT
+        rivals = [peer for peer in self._peers if peer.able]
+        if not rivals or any(peer.resources.work for peer in rivals):
+            # Once only, because it also replaces a master that has merely lost some priority.
+            # keepalived and a file without resources never say that they work.
+            is_settled = bool(rivals) or now - self._role_since > PEER_TIMEOUT
+            return self.role is Role.OTHER and is_settled and not self._has_failed_again
         # If it fails everywhere, all agree on one director, so that the role stays there. It is the
         # last caller, to which a cloud whose API is down still sends the clients, or VRRP's choice.
-        return any(peer.resources.work for peer in self._peers) or all(
+        return all(
             peer.resources.failing
             and (peer.resources.has_worked, peer.lead) < (self._has_worked, 0)
-            for peer in self._peers
+            for peer in rivals
         )
 
     # -- outputs

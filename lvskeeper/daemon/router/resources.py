@@ -132,15 +132,17 @@ class Resources(Component):
                 return Role.OTHER
             case State.BACKUP if self._instances.runtimes[key].living_master(now):
                 return Role.OTHER
-            case _:
-                return Role.OPEN
+            case _:  # during vrrp_startup_delay, only the answers show a master
+                answers = (last.answer for last in self._election.answers(key, now).values())
+                has_master = any(answer.condition and answer.condition.master for answer in answers)
+                return Role.OTHER if has_master else Role.OPEN
 
     def _peers(self, key: InstanceKey, now: float) -> dict[Address, Peer]:
         if (own := self._instances.machines.get(key)) is None:
             return {}
         priority = own.tracking.priority.total  # an impaired instance itself has the lowest
         return {
-            source: Peer(resources, last.received, condition.priority - priority)
+            source: Peer(resources, last.received, condition.priority - priority, condition.able)
             for source, last in self._election.answers(key, now).items()
             if (resources := last.answer.resources) and (condition := last.answer.condition)
         }
@@ -151,8 +153,11 @@ class Resources(Component):
             Fault(FaultKind.RESOURCE, chain.culprit) if chain.mark is Mark.IMPAIRED else None
         )
         wait = f"{chain.culprit} has failed to start here" if chain.mark is Mark.WAITS else ""
+        machine = self._instances.machines[key]
+        is_impaired = machine.standing is not None and machine.standing.own.impaired
+        has_failed = machine.state is State.FAULT or is_impaired
         with self._driver.turn() as now:
-            published = chain.published(now) if chain.resources else None
+            published = chain.published(now, has_failed=has_failed) if chain.resources else None
             self._election.set_resources(key, published, wait)
             if unit.fault and unit.fault != old:
                 self._driver.event(key, ev.Faulted(unit.fault), now)

@@ -58,7 +58,7 @@ def three_calls_fail(folder):
         assert cloud.calls == [first] * 4
         assert first.command("handover").returncode == 0
         assert cloud.owner is second
-        assert "address   front     started" in second.command("status").stdout
+        assert "address   front     started" in second.command("status", "resources").stdout
         assert 'resource_started{resource="address"' in second.command("metrics").stdout
 
 

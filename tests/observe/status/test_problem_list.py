@@ -10,6 +10,7 @@ from support.observe import problem_cases as made
 from support.observe.problem_cases import after, cases
 
 from lvskeeper.cli.commands import explain
+from lvskeeper.cli.commands.status import PARTS
 from lvskeeper.cli.top_app import head_text
 from lvskeeper.doctor.daemon import running
 from lvskeeper.doctor.findings import Grade
@@ -21,7 +22,7 @@ from lvskeeper.observe.page.services import Choice
 from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import MAX_PROBLEMS, briefly, problem_lines
-from lvskeeper.observe.status.text import render_status
+from lvskeeper.observe.status.text import SECTIONS, render_status
 from lvskeeper.observe.views.public import public
 
 
@@ -101,3 +102,7 @@ def test_servers_whose_checks_pause_are_no_problem():
 def test_each_tracked_object_that_lowers_the_priority_is_a_problem():
     (problem,) = list_problems(after(made.script_fails))
     assert (problem.kind, problem.cause) == (ProblemKind.TRACKER_FAILS, "")
+
+
+def test_status_can_show_each_table_alone():
+    assert set(SECTIONS) <= set(PARTS)

@@ -43,6 +43,7 @@ class Setup:
     resources: tuple = ()
     """The name of each resource, and its commands beside the start."""
     resource_time: float = 0.1
+    startup_delay: int = 0
 
     def __str__(self):
         changed = (f"{k}={v!r}" for k, v in vars(self).items() if v != getattr(Setup, k))
@@ -70,6 +71,8 @@ class Setup:
             text = "virtual_server 192.0.2.100 80 {\nprotocol TCP\nlb_algo rr\nlb_kind DR\n"
             text += "real_server 192.0.2.21 80 {\nTCP_CHECK {\n}\n}\n}\n"
         track += "track_interface {\nport\n}\n" * self.bridge
+        if self.startup_delay:
+            text += f"global_defs {{\nvrrp_startup_delay {self.startup_delay}\n}}\n"
         for name, *more in map(str.split, self.resources):
             commands = "".join(f'{action}_command "/bin/true"\n' for action in ("start", *more))
             text += f"vrrp_resource {name} {{\n{commands}timeout 5\n}}\n"
