@@ -6,6 +6,7 @@ from math import inf
 
 import pytest
 from sim.election.setups import KEEPALIVED, Setup
+from sim.election.setups import SERVICE as TRACKED_SERVICE
 from sim.election.story import simulate
 
 from lvskeeper.core.resources.chain import FAILED_STOP_TIME
@@ -315,3 +316,43 @@ def test_the_startup_delay_of_a_crashed_master_delays_no_start():
         assert serving(site) is backup
 
     story(test, SERVICE, lines="nopreempt", startup_delay=20)
+
+
+@pytest.mark.parametrize("weight", ["-60", "impaired", TRACKED_SERVICE])
+@pytest.mark.parametrize("recovers", [True, False])
+def test_tracking_moves_the_role_after_and_while_it_fails_everywhere(weight, recovers):
+    async def test(site, master, backup):
+        for _ in range(2):
+            for machine in site.machines:
+                machine.commands = {"start": FAILS, "check": FAILS}
+            await site.run(40)
+            for machine in site.machines if recovers else ():
+                machine.commands.clear()
+            await site.run(2 * LONGEST_PAUSE)
+        began = site.loop.time()
+        await site.run(40, f"program_dies@{master.name}")
+        assert [name for _, name in site.takeovers(began)] == [backup.name]
+
+    story(test, CLOUD, weight=weight)
+
+
+def test_a_start_makes_the_last_caller_before_its_first_check():
+    async def test(site, _, backup):
+        await site.run(5, "handover@a")
+        for machine in site.machines:
+            machine.commands = {"start": FAILS, "check": FAILS}
+        await site.run(60)
+        assert serving(site) is backup
+
+    story(test, CLOUD)
+
+
+def test_no_start_waits_for_a_removed_resource_that_does_not_stop():
+    async def test(site, master, backup):
+        master.commands["stop"] = FAILS
+        master.update(setup=replace(master.setup, resources=()))
+        await site.run(10)
+        await site.run(2, "handover@a")
+        assert serving(site) is backup
+
+    story(test, SERVICE)

@@ -58,14 +58,15 @@ class Health(NamedTuple):
     """The tracked objects that lower its priority."""
 
     @classmethod
-    def of(cls, members: Sequence[Instance]) -> "Health":
-        """Return the health of the unit with *members*."""
+    def of(cls, members: Sequence[Instance], ignored: FaultKind | None = None) -> "Health":
+        """Return the health of the unit with *members*, apart from an *ignored* impairment."""
         able, impaired = True, False
         for member in members:
             able = able and member.state is not State.INIT
             if member.state is State.FAULT:
                 able = able and not (_own(member.blocking) or member.tracking.pending)
-            impaired = impaired or _own(member.impairments)
+            counted = (fault for fault in member.impairments if fault.kind is not ignored)
+            impaired = impaired or _own(counted)
         # A group is also in FAULT if the kernel refuses the addresses of all members.
         stuck = all(
             member.state is State.FAULT

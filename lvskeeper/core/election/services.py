@@ -24,8 +24,11 @@ from lvskeeper.core.vrrp.wire import service_report as wire
 MIN_CHECK_INTERVAL: Final = 1.0
 """Seconds. Shortest time between two requests for early checks."""
 
-_OWN_FAULTS: Final = frozenset({FaultKind.SERVICE, FaultKind.GROUP})
-"""Faults that follow from the comparison; any other one keeps an instance from taking over."""
+_OWN_FAULTS: Final = frozenset({FaultKind.SERVICE, FaultKind.GROUP, FaultKind.RESOURCE})
+"""Faults that follow from the comparison, or that a peer may share.
+
+Any other one keeps an instance from taking over.
+"""
 
 
 @final

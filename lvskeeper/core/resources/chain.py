@@ -70,13 +70,15 @@ class Chain:
     def __init__(self, now: float) -> None:
         self.resources: Sequence[Resource] = ()
         self.role, self.mark, self.culprit = Role.OPEN, Mark.NONE, ""
+        self.is_unfit = False
+        """Whether this director would lose the role even without its resources."""
         self._role_since = now
         self._peers: Collection[Peer] = ()
         self._starts, self._starts_of_peers = 0, dict[Address, int]()
         self._has_worked = False
         """Whether all have worked here, and on no peer since."""
         self._has_failed_again = False
-        """Whether it has taken the role back in vain."""
+        """Whether it has taken the role back in vain from a master on which all worked."""
 
     @property
     def stop_time(self) -> float:
@@ -88,6 +90,10 @@ class Chain:
         return [found for found in self.resources if not found.is_retired]
 
     @property
+    def _has_started(self) -> bool:
+        return all(found.phase is Phase.STARTED for found in self._wanted)
+
+    @property
     def _works(self) -> bool:
         return all(found.works for found in self._wanted)
 
@@ -96,15 +102,18 @@ class Chain:
         is_master = self.role is Role.MASTER
         limit = min(self.stop_time, FAILED_STOP_TIME) if has_failed else self.stop_time
         in_time = is_master or now - self._role_since < limit
-        may_run = any(found.may_run for found in self.resources)
+        running = [found for found in self.resources if found.may_run]
+        # The stop of a removed resource may fail for ever, because its program is gone too.
+        is_awaited = any(not (found.is_retired and found.failures) for found in running)
         return Resources(
-            started=is_master and all(found.phase is Phase.STARTED for found in self._wanted),
+            started=is_master and self._has_started,
             work=is_master and self._works,
             failing=self.mark is Mark.IMPAIRED,
-            may_run=may_run,
-            occupied=may_run and in_time,
+            may_run=bool(running),
+            occupied=is_awaited and in_time,
             starts=self._starts,
             has_worked=self._has_worked,
+            unfit=self.is_unfit,
         )
 
     # -- inputs
@@ -142,15 +151,19 @@ class Chain:
         self._review_mark(now)
 
     def _review_mark(self, now: float) -> None:
+        answers = [peer.resources for peer in self._peers]
         if self.role is Role.MASTER:
-            self._has_worked |= self._works
+            # A start counts before its check, unless starts have failed: checks may be what fails.
+            peer_fails = any(answer.failing for answer in answers)
+            is_trusted = self.mark is Mark.NONE and not peer_fails
+            self._has_worked |= self._has_started if is_trusted else self._works
             if failed := [found for found in self._wanted if found.failures >= found.spec.attempts]:
-                self._has_failed_again |= self.mark is Mark.WAITS
+                self._has_failed_again |= self.mark is Mark.WAITS and not peer_fails
                 self.mark, self.culprit = Mark.IMPAIRED, failed[0].spec.name
             elif self._works:
                 self.mark = Mark.NONE
         else:
-            self._has_worked &= not any(peer.resources.work for peer in self._peers)
+            self._has_worked &= not any(answer.started and answer.has_worked for answer in answers)
             if self.mark is Mark.IMPAIRED and self._may_try_again(now):
                 self.mark = Mark.WAITS
         if all(found.spec.name != self.culprit for found in self._wanted):
@@ -165,11 +178,13 @@ class Chain:
             # keepalived and a file without resources never say that they work.
             is_settled = bool(rivals) or now - self._role_since > PEER_TIMEOUT
             return self.role is Role.OTHER and is_settled and not self._has_failed_again
-        # If it fails everywhere, all agree on one director, so that the role stays there. It is the
-        # last caller, to which a cloud whose API is down still sends the clients, or VRRP's choice.
+        # If it fails everywhere, all agree on one director, so that the role stays there. Of those
+        # without another failure it is the last caller, to which a cloud whose API is down still
+        # sends the clients, or else VRRP's choice.
         return all(
             peer.resources.failing
-            and (peer.resources.has_worked, peer.lead) < (self._has_worked, 0)
+            and (not peer.resources.unfit, peer.resources.has_worked, peer.lead)
+            < (not self.is_unfit, self._has_worked, 0)
             for peer in rivals
         )
 

@@ -2,11 +2,13 @@
 
 import asyncio
 import contextlib
+from collections.abc import Iterable
 from math import inf
 from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.election.fitness import Health
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL
 from lvskeeper.core.resources.chain import Chain, Mark, Peer, Role, Step
 from lvskeeper.core.resources.resource import FIRST_PAUSE, Action, Phase, Resource
@@ -112,7 +114,9 @@ class Resources(Component):
         for key, unit in list(self._units.items()):
             if (role := self._role(key, now)) is not unit.chain.role:
                 unit.queried_at = -inf
-            unit.chain.follow(role, self._peers(key, now), now)
+            peers = self._peers(key, now)
+            unit.chain.is_unfit = bool(peers) and self._is_unfit(key, peers.values())
+            unit.chain.follow(role, peers, now)
             if key in self._instances.machines and not self._is_closed:
                 self._inform_election(key, unit)
             due = min(due, self._go_on(unit, now), now + QUESTION_INTERVAL)
@@ -146,6 +150,13 @@ class Resources(Component):
             for source, last in self._election.answers(key, now).items()
             if (resources := last.answer.resources) and (condition := last.answer.condition)
         }
+
+    def _is_unfit(self, key: InstanceKey, peers: Iterable[Peer]) -> bool:
+        health = Health.of(self._instances.core.unit(key), ignored=FaultKind.RESOURCE)
+        is_replaced = self._instances.machines[key].spec.preempts and any(
+            peer.lead > 0 for peer in peers
+        )
+        return health.impaired or (health.lowered > 0 and is_replaced)
 
     def _inform_election(self, key: InstanceKey, unit: _Unit) -> None:
         chain, old = unit.chain, unit.fault

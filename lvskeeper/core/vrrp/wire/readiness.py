@@ -67,6 +67,8 @@ class Resources(Struct, frozen=True, array_like=True):
     """How many start commands have ended."""
     has_worked: bool
     """Whether they have worked here, and on no peer since."""
+    unfit: bool
+    """Whether the director would lose the role even without them."""
 
 
 @final
