@@ -19,9 +19,8 @@ from lvskeeper.kernel.bpf.deferring_listeners import deferring_listeners
 _EPILOG: Final = (
     "Run it on the real servers, not on the director. Applications see the client from the next "
     "connection on, without a restart unless `status` asks for one; ss, tcpdump and firewalls "
-    "still see the director. A reboot "
-    "ends it; the package lvskeeper-toa has a service that enables it at each boot. Exit "
-    "status of status: 0 enabled, 1 not enabled."
+    "still see the director. A reboot ends it; the package lvskeeper-toa has a service that "
+    "enables it at each boot. Exit status of status: 0 enabled, 1 not enabled."
 )
 
 

@@ -21,7 +21,6 @@ MAX_ORDERS: Final = 10_000
 """The limit for orders in force, and separately for ended orders."""
 ENDED_ORDER_TIMEOUT: Final = 30 * 86_400.0
 """Seconds for which an ended order is kept."""
-"""Characters."""
 
 
 @final

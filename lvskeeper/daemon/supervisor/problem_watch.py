@@ -20,11 +20,11 @@ from lvskeeper.observe.status.problem_text import briefly
 from lvskeeper.observe.views.snapshot import Snapshot
 
 DELAY: Final = 2.0
-"""Seconds from an event to the next look, because events come in groups."""
+"""Seconds from an event to the next update, because events come in groups."""
 INTERVAL: Final = 30.0
-"""Seconds between two looks while there is a problem, which may end without an event."""
+"""Seconds between two updates while there is a problem, which may end without an event."""
 SHARE: Final = 0.01
-"""Largest share of time for the looks."""
+"""Largest share of time for the updates."""
 MAX_SERVERS: Final = 1000
 """With more real servers it leaves out the IPVS process, whose view would cost much memory."""
 
@@ -45,14 +45,19 @@ class ProblemWatch:
         """Work until cancelled."""
         while True:
             last, began = self._history.ring.last, time.monotonic()
-            is_large = self._systemd.real_servers > MAX_SERVERS
-            question = GetSnapshot(virtual_server="" if is_large else None)
-            reply = await self._answer(Request(0, question))
-            if reply.body != NOTHING:
-                snapshot = msgspec.json.decode(reply.body, type=Snapshot)
-                self._systemd.problem = briefly(list_problems(snapshot))
+            try:
+                await self._update()
+            except Exception as error:  # noqa: BLE001 - a status line must not end the daemon
+                self._systemd.problem = f"cannot list the problems: {error!r}"
             pause = min(max(DELAY, (time.monotonic() - began) / SHARE), INTERVAL)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(INTERVAL if self._systemd.problem else None):
                     await self._history.until_after(last)
             await asyncio.sleep(pause)
+
+    async def _update(self) -> None:
+        is_large = self._systemd.real_servers > MAX_SERVERS
+        reply = await self._answer(Request(0, GetSnapshot(virtual_server="" if is_large else None)))
+        if reply.body != NOTHING:
+            snapshot = msgspec.json.decode(reply.body, type=Snapshot)
+            self._systemd.problem = briefly(list_problems(snapshot))

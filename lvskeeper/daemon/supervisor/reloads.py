@@ -24,7 +24,6 @@ from lvskeeper.units import format_count, format_duration
 MAX_WAITING: Final = 16
 """Reloads that may wait in the queue."""
 
-"""The result if the kernel refused a part of the configuration."""
 STOPPING: Final = "the daemon is about to stop"
 
 MAX_CONFIRM_TIMEOUT: Final = 86_400.0

@@ -229,6 +229,17 @@ def test_systemd_receives_state_and_keepalives_and_learns_of_a_reload(unit: Unit
     unit.systemd.wait_for("STATUS=MASTER 1/1")
 
 
+def test_the_status_line_of_systemd_names_a_problem(unit: Unit) -> None:
+    (file,) = unit.folder.glob("*.conf")
+    good = file.read_text()
+    try:
+        file.write_text(f"{good}}}\n")
+        os.kill(unit.daemon.process.pid, signal.SIGHUP)
+        wait_until(lambda: any("the last reload" in line for line in unit.systemd.notifications()))
+    finally:
+        file.write_text(good)
+
+
 def test_a_role_that_stands_still_ends_the_signs_of_life(unit: Unit) -> None:
     unit.systemd.wait_for("WATCHDOG=1")
     router = unit.router

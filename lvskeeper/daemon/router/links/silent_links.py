@@ -136,10 +136,8 @@ class SilentLinks(Component):
     def _of_links(self, watch: "LinkWatch", now: float) -> Iterator[tuple[object, _Finding]]:
         for link in watch.links.values():
             for peer in _silent_peers(watch, link, now):
-                name, (result, suspect) = (
-                    watch.spec.names[peer.node],
-                    _result(watch, link, peer, now),
-                )
+                name = watch.spec.names[peer.node]
+                result, suspect = _result(watch, link, peer, now)
                 # Some networks never carry heartbeats, such as the second one in a cloud.
                 if link.name in peer.echoes or link.failed:
                     text = f"no heartbeats pass to and from {name} on {link.name}: {result}"
