@@ -108,6 +108,7 @@ def many_open(slowness: float) -> None:
     )
     clients = (DestKey((0x64400000 + number).to_bytes(4), 1024) for number in range(MANY))
     with tempfile.TemporaryDirectory() as name, SyncedPair(Path(name), pace=WATCHED) as site:
+        site.pair.wire.__exit__()  # it would read every packet
         Path("/proc/sys/net/netfilter/nf_conntrack_max").write_text(str(4 * MANY))
         start(site, DELAYED, f"global_defs {{\nlvs_sync_daemon {SYNC} web4\n}}\n")
         (active,) = site.pair.holders(VIP4)
@@ -115,6 +116,7 @@ def many_open(slowness: float) -> None:
             site.pair.lab.directors[active - 1].name, lambda: add_copies(clients, service, server)
         )
         interval = IPVS_TIMEOUTS[0] / PASSES
+        print(f"          {MANY:,} connections are open; three passes take {3 * interval:g} s")
         time.sleep(2 * interval)  # the first pass only notes them
         began = {number: renewing_time(site, number) for number in PRIORITIES}
         time.sleep(interval)
