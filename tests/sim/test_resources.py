@@ -5,6 +5,7 @@ from itertools import product
 from math import inf
 
 import pytest
+from sim.election.kernel import Commands, ScriptResult
 from sim.election.setups import KEEPALIVED, Setup
 from sim.election.setups import SERVICE as TRACKED_SERVICE
 from sim.election.story import simulate
@@ -356,3 +357,31 @@ def test_no_start_waits_for_a_removed_resource_that_does_not_stop():
         assert serving(site) is backup
 
     story(test, SERVICE)
+
+
+def test_a_service_behind_the_address_runs_while_the_cloud_is_down(monkeypatch):
+    run = Commands.run
+
+    async def run_without_cloud(self, script, limit, facts, **options):
+        if facts["resource"] == "address":
+            return ScriptResult(1)
+        return await run(self, script, limit, facts, **options)
+
+    async def test(site, master, _):
+        monkeypatch.setattr(Commands, "run", run_without_cloud)
+        await site.run(40)
+        assert serving(site) is master
+
+    story(test, (*CLOUD, "program check stop"))
+
+
+def test_two_lasting_masters_take_a_checked_address_from_each_other_rarely():
+    async def test(site, master, _):
+        await site.run(200, "no_adverts")
+        began = site.loop.time()
+        await site.run(200)
+        assert len(calls(master, began, "start")) <= 2
+        await site.run(5, "repair")
+        assert serving(site) is not None
+
+    story(test, CLOUD)

@@ -148,6 +148,8 @@ class Chain:
         self._starts += step.action is Action.START
         if ok is not None:
             step.resource.on_result(step.action, now, ok=ok)
+        if step.action is Action.CHECK and ok is False and not self._peers:
+            step.resource.leave_to_rival(now)
         self._review_mark(now)
 
     def _review_mark(self, now: float) -> None:
@@ -217,7 +219,9 @@ class Chain:
             action = found.action_as_master
             earliest = self.waits_until() if action is Action.START else -inf
             steps.append(Step(found, action, max(found.due, earliest)))
-            if found.phase is not Phase.STARTED:
+            # What has no stop is still in effect on its last caller, even if its API is down.
+            is_in_effect = self._has_worked and found.failures and not found.spec.has_stop
+            if found.phase is not Phase.STARTED and not is_in_effect:
                 break
         return min((step for step in steps if step.due < inf), key=_due, default=None)
 

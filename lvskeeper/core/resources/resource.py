@@ -2,12 +2,14 @@
 
 from enum import Enum
 from math import inf
-from typing import final
+from typing import Final, final
 
 from msgspec import Struct
 
 FIRST_PAUSE, LONGEST_PAUSE = 1.0, 15.0
 """Seconds between two attempts; the pause doubles with each failure."""
+MAX_DOUBLINGS: Final = 5
+"""Of the pause before a resource is taken back from an unheard master."""
 
 
 def pause_after(failures: int) -> float:
@@ -104,7 +106,7 @@ class Resource:
         if now - self._doubted_at > LONGEST_PAUSE:
             self._doubts = 0
         self._is_doubted, self._doubted_at = True, now
-        if self.phase is Phase.STARTED:
+        if self.phase is Phase.STARTED or self._is_unchecked:
             # The pause grows, so that two lasting masters do not use up the quota of an API.
             self.due = min(self.due, self._ended_at + pause_after(max(1, self._doubts - 2)))
 
@@ -131,6 +133,11 @@ class Resource:
             self.failures += 1
             self._enter(Phase.STOPPING if action is Action.STOP else Phase.STARTING, now)
             self.due = now + pause_after(self.failures)
+
+    def leave_to_rival(self, now: float) -> None:
+        """Delay the start after a failed check, if an unheard master may take it away each time."""
+        if (excess := self.failures - self.spec.attempts) > 0 and not self.spec.has_stop:
+            self.due = now + self.spec.interval * 2 ** min(excess, MAX_DOUBLINGS)
 
     def _enter(self, phase: Phase, now: float) -> None:
         if phase is not self.phase:
