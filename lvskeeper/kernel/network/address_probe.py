@@ -73,21 +73,26 @@ def find_holders(
 
 @final
 class AddressProbe:
-    """One ARP or ND request for an address. Raises ``OSError``."""
+    """Asks for an address by ARP or ND, at once and with each :meth:`send`. Raises ``OSError``."""
 
     def __init__(self, device: str, address: Address) -> None:
         self._address = address
         with contextlib.ExitStack() as undo:
             self._socket = undo.enter_context(_arp_socket(device))
-            mac = self._socket.getsockname()[4]
-            if len(address) == 4:
-                self._socket.send(arp_request(address, mac), socket.MSG_DONTWAIT)
-            else:
+            self._mac = self._socket.getsockname()[4]
+            if len(address) != 4:
                 self._socket.close()
                 self._socket = undo.enter_context(_icmp_socket(device))
-                group = solicited_node(address), 0
-                self._socket.sendto(solicitation(address, mac), socket.MSG_DONTWAIT, group)
+            self.send()
             undo.pop_all()
+
+    def send(self) -> None:
+        """Send one request."""
+        if len(self._address) == 4:
+            self._socket.send(arp_request(self._address, self._mac), socket.MSG_DONTWAIT)
+        else:
+            group = solicited_node(self._address), 0
+            self._socket.sendto(solicitation(self._address, self._mac), socket.MSG_DONTWAIT, group)
 
     def is_answered(self) -> bool:
         """Return whether a machine has answered by now, without blocking."""

@@ -17,64 +17,70 @@ INTERVAL: Final = 2.0
 TRIES: Final = 3
 """Requests in a row without an answer, after which the other machine has given it up."""
 MAX_PLACES: Final = 8
-"""Addresses that are watched at a time; a second master has all of them."""
+"""Claimed addresses that wait for their turn; a second master has all of them."""
 
 
 @final
 class OtherHolders:
-    """Asks for each claimed address by ARP or ND, until no other machine answers."""
+    """Asks for the oldest claimed address by ARP or ND, until no other machine answers.
+
+    It keeps one socket, because closing one delays the adverts by about 20 ms.
+    """
 
     def __init__(self) -> None:
-        self._tries: dict[Place, int] = {}
-        self._probes: dict[Place, AddressProbe] = {}
         self._suspects: dict[Place, str] = {}
         """Only their answers count, because some routers answer for every address."""
-        self._confirmed: set[Place] = set()
-        self._polled_at = -inf
+        self._probe: AddressProbe | None = None
+        self._tries, self._is_confirmed, self._polled_at = TRIES, False, -inf
+
+    @property
+    def _probed(self) -> Place | None:
+        return next(iter(self._suspects), None)
 
     def suspect(self, place: Place, mac: str) -> None:
-        """Begin to ask for *place*, which the machine with *mac* has claimed."""
-        if place in self._tries or len(self._tries) < MAX_PLACES:
-            self._tries[place], self._suspects[place] = TRIES, mac
+        """Note that the machine with *mac* has claimed *place*."""
+        if place in self._suspects or len(self._suspects) < MAX_PLACES:
+            self._suspects[place] = mac
 
     def forget(self, place: Place) -> None:
         """Stop asking for *place*."""
-        self._tries.pop(place, None)
+        if place == self._probed:
+            self.close()
+            self._tries, self._is_confirmed = TRIES, False
         self._suspects.pop(place, None)
-        self._confirmed.discard(place)
-        if (probe := self._probes.pop(place, None)) is not None:
-            probe.close()
 
     def poll(self, now: float) -> None:
-        """Read the answers, and send the next requests when they are due."""
-        if now - self._polled_at < INTERVAL:
+        """Read the answers, and send the next request when it is due."""
+        if (place := self._probed) is None or now - self._polled_at < INTERVAL:
             return
-        self._polled_at = now
-        for place in list(self._tries):
-            self._read(place)
-            if not self._tries[place]:
-                self.forget(place)
-                continue
-            self._tries[place] -= 1
-            with contextlib.suppress(OSError):  # the instance reports a missing interface
-                self._probes[place] = AddressProbe(place.interface, place.address)
+        self._polled_at, suspect = now, self._suspects[place]
+        if self._probe and suspect in {mac.hex(":") for mac in self._probe.holders()}:
+            self._tries, self._is_confirmed = TRIES, True
+        if not self._tries:
+            # A machine that has given up one address has most likely given up all.
+            for claimed in [found for found, mac in self._suspects.items() if mac == suspect]:
+                self.forget(claimed)
+            return
+        self._tries -= 1
+        with contextlib.suppress(OSError):  # the instance reports a missing interface
+            if self._probe is None:
+                self._probe = AddressProbe(place.interface, place.address)
+            else:
+                self._probe.send()
 
     def of(self, places: Iterable[Place]) -> tuple[str, ...]:
-        """Return the *places* for which another machine answers, each with its MAC address."""
+        """Return the *places* that a machine has claimed which still answers, with its MAC."""
+        if not self._is_confirmed or (probed := self._probed) is None:
+            return ()
+        holder = self._suspects[probed]
         return tuple(
-            f"{format_address(place.address)} at MAC {self._suspects[place]}"
+            f"{format_address(place.address)} at MAC {holder}"
             for place in places
-            if place in self._confirmed
+            if self._suspects.get(place) == holder
         )
 
     def close(self) -> None:
-        """Close all sockets."""
-        for place in list(self._tries):
-            self.forget(place)
-
-    def _read(self, place: Place) -> None:
-        if (probe := self._probes.pop(place, None)) is not None:
-            with contextlib.closing(probe):
-                if self._suspects[place] in {mac.hex(":") for mac in probe.holders()}:
-                    self._tries[place] = TRIES
-                    self._confirmed.add(place)
+        """Close the socket."""
+        if self._probe is not None:
+            self._probe.close()
+            self._probe = None
