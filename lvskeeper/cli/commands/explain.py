@@ -54,7 +54,7 @@ def run(args: argparse.Namespace) -> int:
         name = " ".join(args.codes[1:])
         return _explain_state(Client(args.run_dir), args.codes[0], name, args.output)
     # The user's own names come before the names of codes, such as `web`.
-    if not any(re.fullmatch(r"(?i)LK\d*|\d+", code) for code in args.codes):
+    if not any(re.fullmatch(r"(?i)LK\d*", code) for code in args.codes):
         name = " ".join(args.codes)
         try:
             return _explain_state(Client(args.run_dir), "", name, args.output)

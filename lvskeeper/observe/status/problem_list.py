@@ -206,23 +206,28 @@ def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
     return ProblemEntry(kind, subject, text, remedy=refusal.hint, affects=tuple(affects))
 
 
-def _gets_clients(virtual: VirtualView, snapshot: Snapshot) -> bool:
-    """Return whether clients come to this director for *virtual*; in doubt they do."""
+def _holders(virtual: VirtualView, snapshot: Snapshot) -> list[InstanceView]:
+    """Return the instances that may bring the clients of *virtual*."""
     instances = snapshot.router.instances if snapshot.router else ()
     addresses = set(virtual.addresses)
-    holders = [
+    return [
         instance
         for instance in instances
         if not addresses or not addresses.isdisjoint(instance.addresses)
     ]
-    if holders:
+
+
+def _gets_clients(virtual: VirtualView, snapshot: Snapshot) -> bool:
+    """Return whether clients come to this director for *virtual*; in doubt they do."""
+    if holders := _holders(virtual, snapshot):
         return any(instance.held for instance in holders)
     return not (virtual.announce or virtual.suspends) or virtual.devices != {}
 
 
-def has_withdrawn(virtual: VirtualView) -> bool:
-    """Return whether a lost quorum has removed the addresses of *virtual*."""
-    return virtual.state == "weak" and virtual.announce and virtual.devices == {}
+def has_withdrawn(virtual: VirtualView, snapshot: Snapshot) -> bool:
+    """Return whether a lost quorum has removed the addresses of *virtual*, perhaps by a script."""
+    is_away = bool(virtual.addresses) and virtual.devices == {} and not virtual.suspends
+    return virtual.state == "weak" and is_away and not _holders(virtual, snapshot)
 
 
 def _checked(director: IpvsProcessView) -> list[VirtualView]:
@@ -252,7 +257,7 @@ def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[Prob
         name = virtual.name
         if virtual.state != "up":
             kind, words = _NOT_UP[virtual.state]
-            if has_withdrawn(virtual):
+            if has_withdrawn(virtual, snapshot):
                 kind, words = Kind.SERVICE_DOWN, f"{words}, and so its address"
             yield ProblemEntry(
                 kind,

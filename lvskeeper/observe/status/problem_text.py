@@ -16,7 +16,7 @@ MAX_PROBLEMS: Final = 12
 
 def is_served(virtual: VirtualView) -> bool:
     """Return whether real servers answer the clients of *virtual*."""
-    return virtual.state in {"up", "weak"} and not (virtual.silent or has_withdrawn(virtual))
+    return virtual.state in {"up", "weak"} and not virtual.silent
 
 
 def is_bad(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> bool:
@@ -38,7 +38,8 @@ def _verdict(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> Iterator[s
     if snapshot.router and snapshot.router.instances:
         yield _role(snapshot.router.instances)
     if virtuals := snapshot.director.virtual_servers if snapshot.director else ():
-        served, services = sum(map(is_served, virtuals)), count(len(virtuals), "service")
+        served = sum(is_served(found) and not has_withdrawn(found, snapshot) for found in virtuals)
+        services = count(len(virtuals), "service")
         yield f"{services} up" if served == len(virtuals) else f"{served} of {services} up"
         servers = [server.up for virtual in virtuals for server in virtual.servers]
         yield f"{sum(servers)} of {count(len(servers), 'real server')} up"

@@ -88,8 +88,10 @@ def test_an_overview_names_the_command_for_the_other_problems():
     assert last == "and 2 more: `lvskeeper explain` lists all problems"
 
 
-def test_a_lost_quorum_that_removes_the_address_is_a_service_that_is_down():
-    snapshot = made.with_service(after(), quorum=False, announce=True, devices={})
+@pytest.mark.parametrize("announce", [True, False])
+def test_a_lost_quorum_that_removes_the_address_is_a_service_that_is_down(announce):
+    alone = made.with_router(after(), instances=())
+    snapshot = made.with_service(alone, quorum=False, announce=announce, devices={})
     assert [problem.kind for problem in list_problems(snapshot)] == [ProblemKind.SERVICE_DOWN]
     assert "0 of 1 service up" in render_status(snapshot, snapshot.daemon.taken)
 
