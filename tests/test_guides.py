@@ -134,8 +134,8 @@ def test_the_impacts_of_a_plan_match_the_program() -> None:
 
 
 def test_the_files_that_they_name_are_there() -> None:
-    named = set(re.findall(r"`((?:packaging|tests)/[^\s`]+)", ALL))
-    assert "packaging/bootstrap.sh" in named
+    named = set(re.findall(r"[` ]((?:packaging|tests)/[^\s`]+)", ALL))
+    assert "packaging/Containerfile" in named
     for target in named:
         assert (DOCS.parent / target).exists(), target
 

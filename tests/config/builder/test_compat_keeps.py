@@ -42,7 +42,8 @@ NEEDED = {
 """What a block cannot do without."""
 
 REFUSED = {
-    "AGENT_CHECK", "ipvs_sysctls", "state_sync", "cluster", "tunnel_group", "tunnel_entry"
+    "AGENT_CHECK", "ipvs_sysctls", "state_sync", "cluster", "tunnel_group", "tunnel_entry",
+    "vrrp_resource",
 }  # fmt: skip
 """Blocks that keepalived does not have, or that are refused as a whole."""
 
