@@ -5,13 +5,12 @@ from itertools import product
 from math import inf
 
 import pytest
-from sim.election.kernel import Commands, ScriptResult
 from sim.election.setups import KEEPALIVED, Setup
 from sim.election.setups import SERVICE as TRACKED_SERVICE
 from sim.election.story import simulate
 
 from lvskeeper.core.resources.chain import FAILED_STOP_TIME
-from lvskeeper.core.resources.resource import LONGEST_PAUSE
+from lvskeeper.core.resources.resource import LONGEST_PAUSE, Action, Resource, ResourceSpec
 
 FAILS, HANGS = (0.1, False), (inf, False)
 SERVICE, CLOUD = ("disk check stop", "program check stop"), ("address check",)
@@ -359,16 +358,10 @@ def test_no_start_waits_for_a_removed_resource_that_does_not_stop():
     story(test, SERVICE)
 
 
-def test_a_service_behind_the_address_runs_while_the_cloud_is_down(monkeypatch):
-    run = Commands.run
-
-    async def run_without_cloud(self, script, limit, facts, **options):
-        if facts["resource"] == "address":
-            return ScriptResult(1)
-        return await run(self, script, limit, facts, **options)
-
+def test_a_service_behind_the_address_runs_while_the_cloud_is_down():
     async def test(site, master, _):
-        monkeypatch.setattr(Commands, "run", run_without_cloud)
+        for machine in site.machines:
+            machine.commands = {("start", "address"): FAILS, ("check", "address"): FAILS}
         await site.run(40)
         assert serving(site) is master
 
@@ -385,3 +378,44 @@ def test_two_lasting_masters_take_a_checked_address_from_each_other_rarely():
         assert serving(site) is not None
 
     story(test, CLOUD)
+
+
+@pytest.mark.parametrize("on_both", [True, False])
+def test_a_new_block_that_fails_leaves_the_role_with_the_old_master(on_both):
+    async def test(site, master, backup):
+        for machine in (master, backup)[: 1 + on_both]:
+            machine.commands["start"] = FAILS
+            machine.update(setup=replace(machine.setup, resources=("address",)))
+        await site.run(40)
+        assert site.holders == [master]
+
+    story(test, (), priorities=(100, 100))
+
+
+def test_the_role_stays_with_a_peer_that_has_got_the_address_but_not_the_service():
+    async def test(site, master, backup):
+        master.commands["start", "address"] = backup.commands["start", "program"] = FAILS
+        await site.run(60, "handover@a")
+        assert site.holders == [site.network.last_caller["address"]] == [backup]
+
+    story(test, ("address", "program check stop"))
+
+
+def test_a_stop_that_a_reload_adds_runs_on_the_backup():
+    async def test(site, master, _):
+        await site.run(5, "handover@a")
+        master.update(setup=replace(master.setup, resources=("program check stop",)))
+        await site.run(1)
+        assert not master.runs
+
+    story(test, ("program check",))
+
+
+def test_checks_after_two_masters_do_not_count_against_a_service_that_warms_up():
+    spec = ResourceSpec("a", has_check=True, has_stop=True, interval=10, timeout=30, attempts=3)
+    resource = Resource(spec, 0)
+    resource.want(0, started=True)
+    for started, checked, failures in ((0, 1, 0), (2, 12, 1)):
+        resource.on_result(Action.START, started, ok=True)
+        resource.on_result(Action.CHECK, checked, ok=False)
+        assert resource.failures == failures

@@ -61,13 +61,15 @@ class Peer(NamedTuple):
     """By how much its priority is higher than that of this director."""
     able: bool
     """Whether it can be master."""
+    master: bool
 
 
 @final
 class Chain:
     """Resources that start in their order, and stop in the reverse one."""
 
-    def __init__(self, now: float) -> None:
+    def __init__(self, now: float, *, has_served: bool) -> None:
+        """With *has_served*, a reload has brought the resources to a master."""
         self.resources: Sequence[Resource] = ()
         self.role, self.mark, self.culprit = Role.OPEN, Mark.NONE, ""
         self.is_unfit = False
@@ -75,8 +77,8 @@ class Chain:
         self._role_since = now
         self._peers: Collection[Peer] = ()
         self._starts, self._starts_of_peers = 0, dict[Address, int]()
-        self._has_worked = False
-        """Whether all have worked here, and on no peer since."""
+        self._has_worked = has_served
+        """Whether they have taken effect here, and on no peer since: it is the last caller."""
         self._has_failed_again = False
         """Whether it has taken the role back in vain from a master on which all worked."""
 
@@ -153,24 +155,37 @@ class Chain:
         self._review_mark(now)
 
     def _review_mark(self, now: float) -> None:
-        answers = [peer.resources for peer in self._peers]
         if self.role is Role.MASTER:
-            # A start counts before its check, unless starts have failed: checks may be what fails.
-            peer_fails = any(answer.failing for answer in answers)
-            is_trusted = self.mark is Mark.NONE and not peer_fails
-            self._has_worked |= self._has_started if is_trusted else self._works
-            if failed := [found for found in self._wanted if found.failures >= found.spec.attempts]:
-                self._has_failed_again |= self.mark is Mark.WAITS and not peer_fails
-                self.mark, self.culprit = Mark.IMPAIRED, failed[0].spec.name
-            elif self._works:
-                self.mark = Mark.NONE
+            self._review_as_master()
         else:
-            self._has_worked &= not any(answer.started and answer.has_worked for answer in answers)
+            self._has_worked &= not any(
+                peer.master and peer.resources.has_worked for peer in self._peers
+            )
             if self.mark is Mark.IMPAIRED and self._may_try_again(now):
                 self.mark = Mark.WAITS
         if all(found.spec.name != self.culprit for found in self._wanted):
             self.mark = Mark.NONE
         self._has_failed_again &= self.mark is not Mark.NONE
+
+    def _review_as_master(self) -> None:
+        # A start counts before its check, unless starts have failed: checks may be what fails.
+        peer_fails = any(peer.resources.failing for peer in self._peers)
+        is_trusted = self.mark is Mark.NONE and not peer_fails
+        self._has_worked |= self._has_started if is_trusted else self._works
+        wanted = self._wanted
+        failed = next((found for found in wanted if found.failures >= found.spec.attempts), None)
+        if failed is None:
+            self.mark = Mark.NONE if self._works else self.mark
+            return
+        # A peer without resources would never give the role back to the last caller.
+        if self._peers or not self._is_in_effect(failed):
+            self._has_failed_again |= self.mark is Mark.WAITS and not peer_fails
+            self.mark, self.culprit = Mark.IMPAIRED, failed.spec.name
+        self._has_worked |= any(not found.spec.has_stop for found in wanted[: wanted.index(failed)])
+
+    def _is_in_effect(self, failing: Resource) -> bool:
+        """Return whether it stays here, as a cloud's address does while the API is down."""
+        return self._has_worked and not failing.spec.has_stop
 
     def _may_try_again(self, now: float) -> bool:
         """Return whether an impaired director may replace a master that fails."""
@@ -219,9 +234,9 @@ class Chain:
             action = found.action_as_master
             earliest = self.waits_until() if action is Action.START else -inf
             steps.append(Step(found, action, max(found.due, earliest)))
-            # What has no stop is still in effect on its last caller, even if its API is down.
-            is_in_effect = self._has_worked and found.failures and not found.spec.has_stop
-            if found.phase is not Phase.STARTED and not is_in_effect:
+            if found.phase is not Phase.STARTED and not (
+                found.failures and self._is_in_effect(found)
+            ):
                 break
         return min((step for step in steps if step.due < inf), key=_due, default=None)
 

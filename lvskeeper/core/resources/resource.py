@@ -68,7 +68,7 @@ class Resource:
         self.is_retired = False
         """Whether a reload has removed it, so that it only needs to stop."""
         self._is_unchecked = self._is_doubted = False
-        self._ended_at = self._doubted_at = -inf
+        self._ended_at = self._doubted_at = self._started_at = -inf
         self._doubts = 0
         """How many commands in a row were due because of :meth:`verify`."""
 
@@ -110,6 +110,11 @@ class Resource:
             # The pause grows, so that two lasting masters do not use up the quota of an API.
             self.due = min(self.due, self._ended_at + pause_after(max(1, self._doubts - 2)))
 
+    def repeat_stop(self) -> None:
+        """Make its stop due again, because that command has changed."""
+        if self.phase is Phase.STOPPED:
+            self.phase = Phase.UNKNOWN
+
     def on_begin(self) -> None:
         """Note that a command begins, which makes up for each earlier :meth:`verify`."""
         self._doubts += self._is_doubted
@@ -119,6 +124,7 @@ class Resource:
         """Note how a command has ended."""
         self._ended_at = now
         if ok:
+            self._started_at = now if action is Action.START else self._started_at
             self._is_unchecked = action is Action.START and self.spec.has_check
             self.failures *= self._is_unchecked
             self._enter(Phase.STOPPED if action is Action.STOP else Phase.STARTED, now)
@@ -126,7 +132,8 @@ class Resource:
             if self._is_doubted:
                 self.verify(now)
         elif action is Action.CHECK:
-            self.failures += self._is_unchecked
+            # After an early check, the service may still be warming up.
+            self.failures += self._is_unchecked and now >= self._started_at + self.spec.interval
             self._enter(Phase.STARTING, now)
             self.due = -inf
         else:

@@ -33,8 +33,8 @@ from lvskeeper.units import Address, format_duration
 class _Unit:
     """The chain of an instance or a sync group, and what the election knows of it."""
 
-    def __init__(self, now: float) -> None:
-        self.chain: Final = Chain(now)
+    def __init__(self, chain: Chain) -> None:
+        self.chain: Final = chain
         self.fault: Fault | None = None
         self.queried_at = self.blocked_until = -inf
 
@@ -67,7 +67,9 @@ class Resources(Component):
         changed = set()
         for config in spec.resources:
             found = old.pop(config.spec.name, None) or Resource(config.spec, now)
-            if self._configs.get(found, config) != config:
+            if (known := self._configs.get(found, config)).stop != config.stop:
+                found.repeat_stop()
+            if known != config:
                 found.verify(now)
                 changed.add(config.spec.name)
             found.spec, found.is_retired, self._configs[found] = config.spec, False, config
@@ -80,7 +82,8 @@ class Resources(Component):
                 del self._configs[found]
                 self._failures.pop(found, None)
         for key, resources in chains.items():
-            unit = self._units.setdefault(key, _Unit(now))
+            has_served = before is not None and key in before.held
+            unit = self._units.setdefault(key, _Unit(Chain(now, has_served=has_served)))
             unit.chain.resources = resources
             if unit.chain.culprit in changed:
                 unit.chain.mark = Mark.NONE
@@ -146,7 +149,13 @@ class Resources(Component):
             return {}
         priority = own.tracking.priority.total  # an impaired instance itself has the lowest
         return {
-            source: Peer(resources, last.received, condition.priority - priority, condition.able)
+            source: Peer(
+                resources,
+                last.received,
+                condition.priority - priority,
+                condition.able,
+                condition.master,
+            )
             for source, last in self._election.answers(key, now).items()
             if (resources := last.answer.resources) and (condition := last.answer.condition)
         }

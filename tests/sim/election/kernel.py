@@ -182,7 +182,8 @@ class Commands:
     async def run(self, _script, limit, facts, *, stop, **_):
         machine, action, name = self.machine, facts["action"], facts["resource"]
         network, began = machine.network, machine.network.loop.time()
-        seconds, works = machine.commands.get(action, (machine.setup.resource_time, True))
+        usual = machine.commands.get(action, (machine.setup.resource_time, True))
+        seconds, works = machine.commands.get((action, name), usual)
         if action == "start" and works:
             machine.runs.add(name)
         with contextlib.suppress(TimeoutError):

@@ -66,7 +66,7 @@ class Resources(Struct, frozen=True, array_like=True):
     starts: int
     """How many start commands have ended."""
     has_worked: bool
-    """Whether they have worked here, and on no peer since."""
+    """Whether they have taken effect here, and on no peer since."""
     unfit: bool
     """Whether the director would lose the role even without them."""
 
