@@ -419,3 +419,25 @@ def test_checks_after_two_masters_do_not_count_against_a_service_that_warms_up()
         resource.on_result(Action.START, started, ok=True)
         resource.on_result(Action.CHECK, checked, ok=False)
         assert resource.failures == failures
+
+
+def test_starts_that_failed_while_the_backup_was_cut_off_do_not_end_failovers():
+    async def test(site, _, backup):
+        for _ in range(2):
+            backup.commands["start"] = FAILS
+            await site.run(9, "isolated@b")
+            backup.commands.clear()
+            await site.run(20, "repair")
+        await site.run(10, "program_dies@a")
+        assert serving(site) is backup
+
+    story(test, ("address",), weight="impaired")
+
+
+def test_a_group_stops_it_if_any_member_knows_the_new_master():
+    async def test(site, master, backup):
+        await site.run(10, "silent_back@a")
+        await site.run(20, "program_dies@a")
+        assert (serving(site), master.runs) == (backup, set())
+
+    story(test, SERVICE, layout="group", weight="impaired")

@@ -10,6 +10,7 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.resources.resource import Action, Phase, Resource
+from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.wire.readiness import Resources
 from lvskeeper.units import Address
 
@@ -59,9 +60,13 @@ class Peer(NamedTuple):
     received: float
     lead: int
     """By how much its priority is higher than that of this director."""
-    able: bool
-    """Whether it can be master."""
-    master: bool
+    condition: Condition
+
+    @property
+    def serves_well(self) -> bool:
+        """Whether its resources work, and a director that waits would leave the role to it."""
+        found = self.condition
+        return self.resources.work and not (found.impaired or found.lowered or found.is_kept_back)
 
 
 @final
@@ -80,7 +85,7 @@ class Chain:
         self._has_worked = has_served
         """Whether they have taken effect here, and on no peer since: it is the last caller."""
         self._has_failed_again = False
-        """Whether it has taken the role back in vain from a master on which all worked."""
+        """Whether it has taken the role back in vain since a peer last served well."""
 
     @property
     def stop_time(self) -> float:
@@ -159,8 +164,9 @@ class Chain:
             self._review_as_master()
         else:
             self._has_worked &= not any(
-                peer.master and peer.resources.has_worked for peer in self._peers
+                peer.condition.master and peer.resources.has_worked for peer in self._peers
             )
+            self._has_failed_again &= not any(peer.serves_well for peer in self._peers)
             if self.mark is Mark.IMPAIRED and self._may_try_again(now):
                 self.mark = Mark.WAITS
         if all(found.spec.name != self.culprit for found in self._wanted):
@@ -181,7 +187,11 @@ class Chain:
         if self._peers or not self._is_in_effect(failed):
             self._has_failed_again |= self.mark is Mark.WAITS and not peer_fails
             self.mark, self.culprit = Mark.IMPAIRED, failed.spec.name
-        self._has_worked |= any(not found.spec.has_stop for found in wanted[: wanted.index(failed)])
+        self._has_worked |= any(
+            found.phase is Phase.STARTED and not found.spec.has_stop
+            for found in wanted
+            if found is not failed
+        )
 
     def _is_in_effect(self, failing: Resource) -> bool:
         """Return whether it stays here, as a cloud's address does while the API is down."""
@@ -189,7 +199,7 @@ class Chain:
 
     def _may_try_again(self, now: float) -> bool:
         """Return whether an impaired director may replace a master that fails."""
-        rivals = [peer for peer in self._peers if peer.able]
+        rivals = [peer for peer in self._peers if peer.condition.able]
         if not rivals or any(peer.resources.work for peer in rivals):
             # Once only, because it also replaces a master that has merely lost some priority.
             # keepalived and a file without resources never say that they work.

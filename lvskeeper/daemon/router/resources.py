@@ -137,7 +137,10 @@ class Resources(Component):
                 return Role.MASTER
             case State.FAULT:
                 return Role.OTHER
-            case State.BACKUP if self._instances.runtimes[key].living_master(now):
+            case State.BACKUP if any(
+                self._instances.runtimes[member.key].living_master(now)
+                for member in self._instances.core.unit(key)
+            ):
                 return Role.OTHER
             case _:  # during vrrp_startup_delay, only the answers show a master
                 answers = (last.answer for last in self._election.answers(key, now).values())
@@ -149,13 +152,7 @@ class Resources(Component):
             return {}
         priority = own.tracking.priority.total  # an impaired instance itself has the lowest
         return {
-            source: Peer(
-                resources,
-                last.received,
-                condition.priority - priority,
-                condition.able,
-                condition.master,
-            )
+            source: Peer(resources, last.received, condition.priority - priority, condition)
             for source, last in self._election.answers(key, now).items()
             if (resources := last.answer.resources) and (condition := last.answer.condition)
         }
