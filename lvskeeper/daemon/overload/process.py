@@ -64,7 +64,7 @@ class Reservations:
         untracked = self._secure_flows(now) if CONNTRACK in tables else frozenset()
         is_old = bool(untracked) and now - self._written_at > own_flows.UNTRACKED_TIMEOUT / 3
         if untracked != self._untracked or is_old or not self._text:
-            self._text = own_flows.table_text([kind[:4] for kind in self._packets], untracked)
+            self._text = own_flows.table_text([kind.pattern for kind in self._packets], untracked)
             self._table.write(
                 self._text, own_flows.untracking(untracked) if self._written_at > -inf else None
             )

@@ -17,3 +17,8 @@ class OwnPackets(NamedTuple):
     device: str = ""
     """Their interface; empty if the route to the address decides."""
     purpose: str = ""
+
+    @property
+    def pattern(self) -> tuple[int, int, Address, bool]:
+        """What a packet shows of them."""
+        return self.protocol, self.port, self.address, self.on_link

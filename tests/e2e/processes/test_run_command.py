@@ -48,9 +48,9 @@ vrrp_instance VI_1 {{
 """
 
 
-@pytest.fixture(scope="module")
-def host() -> Iterator[Namespace]:
-    name = f"{netns.laboratory_prefix()}-alone"
+@contextlib.contextmanager
+def machine(word: str) -> Iterator[Namespace]:
+    name = f"{netns.laboratory_prefix()}-{word}"
     made = Namespace(name)
     try:
         netns.run_ip(batch=[f"netns add {name}"])
@@ -60,6 +60,12 @@ def host() -> Iterator[Namespace]:
     finally:
         netns.delete([name])
         made.reap()
+
+
+@pytest.fixture(scope="module")
+def host() -> Iterator[Namespace]:
+    with machine("alone") as made:
+        yield made
 
 
 class Daemon:
@@ -229,15 +235,13 @@ def test_systemd_receives_state_and_keepalives_and_learns_of_a_reload(unit: Unit
     unit.systemd.wait_for("STATUS=MASTER 1/1")
 
 
-def test_the_status_line_of_systemd_names_a_problem(unit: Unit) -> None:
-    (file,) = unit.folder.glob("*.conf")
-    good = file.read_text()
-    try:
-        file.write_text(f"{good}}}\n")
-        os.kill(unit.daemon.process.pid, signal.SIGHUP)
-        wait_until(lambda: any("the last reload" in line for line in unit.systemd.notifications()))
-    finally:
-        file.write_text(good)
+def test_the_status_line_of_systemd_names_a_problem(tmp_path: Path) -> None:
+    text = CONFIG.replace("version 3", 'version 3\nnotify_master "/bin/false"')
+    with machine("failing") as host, contextlib.closing(Systemd(tmp_path / "notify")) as systemd:
+        daemon = Daemon(host, tmp_path, text=text)
+        daemon.environment = {"NOTIFY_SOCKET": f"{tmp_path}/notify"}
+        with daemon:
+            wait_until(lambda: any("notify_master of" in line for line in systemd.notifications()))
 
 
 def test_a_role_that_stands_still_ends_the_signs_of_life(unit: Unit) -> None:

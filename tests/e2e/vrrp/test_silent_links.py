@@ -121,7 +121,7 @@ def firewalls_close(folder, **shape):
         site.traffic.wait_for(second)
         second.host.run(["nft", "flush ruleset"])
         wait_until(lambda: site.holders() == [second])
-        wait_until(lambda: "which gets no answer over IP" in explained(first))
+        wait_until(lambda: " gets no answer over IP" in explained(first))
 
 
 ends, test_story = side_by_side([the_master_loses_a_link, without_the_keyword, firewalls_close])

@@ -61,7 +61,7 @@ def deaf_backup(folder: Path, more: str = "") -> None:
         assert it.announcements(since=began.at, host=THEIRS) == []
         assert it.lan.neighbour(ADDRESS) == OWN
         assert "but does not receive the adverts" in status(it.daemon)
-        assert "its own adverts do not arrive here" in status(it.peer)
+        assert "none of its own arrives" in status(it.peer)
         for daemon in (it.daemon, it.peer):
             metrics = output(daemon, "metrics")
             (lasted,) = re.findall(r"contention_seconds\{\S+ (\S+)", metrics)

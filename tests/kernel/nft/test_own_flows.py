@@ -68,7 +68,7 @@ def send():
 
 
 def test_it_notes_only_the_packets_of_peers_and_their_entries_become_assured(packets):
-    run("nft -f -", data=own_flows.table_text(packets, ()))
+    run("nft -f -", data=own_flows.table_text([kind.pattern for kind in packets], ()))
     send()
     device = socket.if_nametoindex("eth0")
     with TableReader(own_flows.TABLE) as table:
@@ -82,7 +82,10 @@ def test_it_notes_only_the_packets_of_peers_and_their_entries_become_assured(pac
 
 
 def test_only_the_named_flows_pass_untracked(packets):
-    run("nft -f -", data=own_flows.table_text(packets, [SIGNED.reply, BFD]))
+    run(
+        "nft -f -",
+        data=own_flows.table_text([kind.pattern for kind in packets], [SIGNED.reply, BFD]),
+    )
     send()
     tracked = run(LISTING)
     assert ("192.0.2.3" in tracked, "dport=53" in tracked) == (True, True)
