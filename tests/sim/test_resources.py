@@ -275,11 +275,11 @@ def test_a_second_master_that_lasts_causes_few_calls():
     story(test, ("address",))
 
 
-@pytest.mark.parametrize("weight", ["0", "impaired"])
+@pytest.mark.parametrize("weight", ["0", "impaired", "-60"])
 def test_a_failed_master_whose_stop_hangs_delays_the_start_only_briefly(weight):
     async def test(site, master, backup):
         master.commands["stop"] = HANGS
-        await site.run(3 + FAILED_STOP_TIME, "program_dies@a")
+        await site.run(4 + FAILED_STOP_TIME, "program_dies@a")
         assert serving(site) is backup
 
     story(test, SERVICE, weight=weight)
@@ -441,3 +441,13 @@ def test_a_group_stops_it_if_any_member_knows_the_new_master():
         assert (serving(site), master.runs) == (backup, set())
 
     story(test, SERVICE, layout="group", weight="impaired")
+
+
+def test_a_resource_starts_when_it_comes_back_without_its_stop():
+    async def test(site, master, _):
+        for resources in ((), ("program",)):
+            master.update(setup=replace(master.setup, resources=resources))
+            await site.run(5)
+        assert master.runs == {"program"}
+
+    story(test, ("program stop",))

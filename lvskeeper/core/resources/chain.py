@@ -185,7 +185,10 @@ class Chain:
             return
         # A peer without resources would never give the role back to the last caller.
         if self._peers or not self._is_in_effect(failed):
-            self._has_failed_again |= self.mark is Mark.WAITS and not peer_fails
+            is_shared = peer_fails and all(
+                peer.resources.failing for peer in self._peers if peer.condition.able
+            )
+            self._has_failed_again |= self.mark is Mark.WAITS and not is_shared
             self.mark, self.culprit = Mark.IMPAIRED, failed.spec.name
         self._has_worked |= any(
             found.phase is Phase.STARTED and not found.spec.has_stop

@@ -113,7 +113,7 @@ class Resource:
     def repeat_stop(self) -> None:
         """Make its stop due again, because that command has changed."""
         if self.phase is Phase.STOPPED:
-            self.phase = Phase.UNKNOWN
+            self.phase, self.due = Phase.UNKNOWN, -inf
 
     def on_begin(self) -> None:
         """Note that a command begins, which makes up for each earlier :meth:`verify`."""

@@ -172,7 +172,7 @@ class Resources(Component):
         wait = f"{chain.culprit} has failed to start here" if chain.mark is Mark.WAITS else ""
         machine = self._instances.machines[key]
         is_impaired = machine.standing is not None and machine.standing.own.impaired
-        has_failed = machine.state is State.FAULT or is_impaired
+        has_failed = machine.state is State.FAULT or is_impaired or chain.is_unfit
         with self._driver.turn() as now:
             published = chain.published(now, has_failed=has_failed) if chain.resources else None
             self._election.set_resources(key, published, wait)
