@@ -131,7 +131,7 @@ def test_doctor_finds_no_problem(booted: Machine) -> None:
     assert done.returncode in {0, 1}, done.stdout
     assert "lvskeeper runs (pid " in done.stdout
     # Its own adverts do not come back to it
-    assert "received no adverts on eth0 in 1 s" in done.stdout
+    assert "no adverts of another router arrive on eth0 within 1 s" in done.stdout
 
 
 TRACKING = {

@@ -205,7 +205,7 @@ def test_a_downgrade_names_what_the_older_version_cannot_read(box):
     box.run("systemctl reload lvskeeper")
     box.run(re.search("and run: (.*)", output)[1])
     assert box.serves("lvskeeper") != pid
-    assert box.run("lvskeeper --version").split()[1] in box.run("lvskeeper status")
+    assert box.run("lvskeeper --version").split()[1] in box.run("lvskeeper status -o wide")
 
 
 def test_orders_from_before_a_downgrade_do_not_come_back(box):
@@ -226,7 +226,7 @@ def test_the_manual_upgrades_the_released_drop_in_and_goes_back(box):
     assert box.call("systemctl start lvskeeper")[0]
     box.install("released/*")
     assert box.is_lvskeeper()
-    assert box.run("lvskeeper --version").split()[1] in box.run("lvskeeper status")
+    assert box.run("lvskeeper --version").split()[1] in box.run("lvskeeper status -o wide")
 
 
 def test_one_package_is_upgraded_without_the_other(box):

@@ -273,7 +273,7 @@ def test_an_order_holds_on_both_directors_of_a_pair(tmp_path, capsys):
         assert served() == [True, True, False]
         status, shown = command(second, capsys, "deny", GREEDY[4])
         assert status == 10
-        assert "lb1 does not have the order yet" in shown
+        assert "cannot reach lb1" in shown
         assert command(second, capsys, "undeny", DENIED[4])[0] == 10
         assert served() == [True, False, True]
 
