@@ -68,7 +68,7 @@ def debian_package(folder: Path) -> Path:
 def rpm(folder: Path) -> Path:
     assert shutil.which("rpmbuild"), "apt-get install rpm"
     subprocess.run(
-        ["rpmbuild", "-bb", "--quiet", "--define", f"_topdir {folder}",
+        ["rpmbuild", "-bb", "--quiet", "--nodeps", "--define", f"_topdir {folder}",
          "--define", f"_sourcedir {ROOT}", ROOT / "packaging/lvskeeper-toa.spec"],
         check=True,
     )  # fmt: skip
