@@ -39,8 +39,9 @@ CAPABILITIES: Final = re.findall(r"--cap-add (\w+)", UNIT.read_text())
 """What its documentation says that it needs."""
 BITS: Final = {"KILL": 5, "NET_ADMIN": 12, "NET_RAW": 13}
 """Of linux/capability.h."""
+MASK: Final = sum(1 << BITS[name] for name in CAPABILITIES)
 USUAL: Final = (
-    "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD",
+    "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "MKNOD",
     "NET_BIND_SERVICE", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT",
 )  # fmt: skip
 """What builders give unasked; here ``--cap-drop all`` takes the added ones as well."""
@@ -212,13 +213,12 @@ def test_a_runtime_directory_of_another_user_is_refused(image: Image, site: Site
     assert "runtime directory /run/lvskeeper: Permission denied" in done.stderr
 
 
-def test_with_two_capabilities_it_serves_and_a_signal_ends_it_in_order(
+def test_with_its_capabilities_it_serves_and_a_signal_ends_it_in_order(
     image: Image, site: Site
 ) -> None:
     status = site.namespace.run(image.run(site, "cat", "/proc/self/status")).stdout
-    mask = sum(1 << BITS[name] for name in CAPABILITIES)
     for kind in ("CapEff", "CapBnd"):
-        assert re.search(rf"^{kind}:\t{mask:016x}$", status, re.MULTILINE)
+        assert re.search(rf"^{kind}:\t{MASK:016x}$", status, re.MULTILINE)
     process = site.start(image.run(site, *image.command))
     shown = site.namespace.run(image.run(site, "lvskeeper", "status", "vrrp"))
     assert re.search("VI_1 .*MASTER", shown.stdout)
@@ -240,7 +240,7 @@ def test_as_process_1_it_receives_the_signal_as_well(image: Image, site: Site) -
     (child,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
     status = Path(f"/proc/{child}/status").read_text()
     assert re.search(r"^NSpid:\t\d+\t1$", status, re.MULTILINE)
-    assert re.search(r"^CapEff:\t0000000000003000$", status, re.MULTILINE)
+    assert re.search(rf"^CapEff:\t{MASK:016x}$", status, re.MULTILINE)
     os.kill(int(child), signal.SIGTERM)
     assert process.wait(30) == 0
     ended_in_order(site)
