@@ -24,7 +24,10 @@ from support.kernel.copied_entries import add_copies
 from support.paths import TESTS
 
 from lvskeeper.core.fullnat.renewal import PASSES
-from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol
+from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, ends_of
+from lvskeeper.kernel.conntrack.own_entries import tuple_of
+from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.pair import PRIORITIES, VIP4
 from lvskeeper.lab.servers import nginx_server
@@ -55,11 +58,11 @@ virtual_server {VIP4} 80 {{
 """
 
 
-def busy(work: Callable[[], object]) -> float:
-    """Return the CPU seconds of the whole machine in :data:`WATCHED` seconds from *work* on."""
+def busy(work: Callable[[], object], seconds: float = WATCHED) -> float:
+    """Return the CPU seconds of the whole machine in the *seconds* from *work* on."""
     unused, began = idle(), time.monotonic()
     work()
-    time.sleep(began + WATCHED - time.monotonic())
+    time.sleep(began + seconds - time.monotonic())
     return time.monotonic() - began - (idle() - unused)
 
 
@@ -106,32 +109,42 @@ def many_open(slowness: float) -> None:
         DestKey(parse_address(address), port)
         for address, port in ((VIP4, 80), (real_server(1)[0], PORT))
     )
-    clients = (DestKey((0x64400000 + number).to_bytes(4), 1024) for number in range(MANY))
+    clients = [DestKey((0x64400000 + number).to_bytes(4), 1024) for number in range(MANY)]
     with tempfile.TemporaryDirectory() as name, SyncedPair(Path(name), pace=WATCHED) as site:
         site.pair.wire.__exit__()  # it would read every packet
         Path("/proc/sys/net/netfilter/nf_conntrack_max").write_text(str(4 * MANY))
         start(site, DELAYED, f"global_defs {{\nlvs_sync_daemon {SYNC} web4\n}}\n")
         (active,) = site.pair.holders(VIP4)
-        inside(
-            site.pair.lab.directors[active - 1].name, lambda: add_copies(clients, service, server)
-        )
+        # Without events, conntrackd does not learn of them. Its refreshes would fill this slow VM.
+        for number, space in enumerate(site.pair.lab.directors, 1):
+            site.run(number, "sysctl", "-w", "net.netfilter.nf_conntrack_events=0")
+            inside(space.name, lambda: add_copies(clients, service, server))
         interval = IPVS_TIMEOUTS[0] / PASSES
         print(f"          {MANY:,} connections are open; three passes take {3 * interval:g} s")
         time.sleep(2 * interval)  # the first pass only notes them
         began = {number: renewing_time(site, number) for number in PRIORITIES}
-        time.sleep(interval)
+        share = busy(lambda: None, interval) / interval / slowness
+        print(f"          both directors with their kernel take {share:.3f} of a core")
         for number, before in began.items():
             share = (renewing_time(site, number) - before) / interval / slowness
             role = "master" if number == active else "backup"
-            if site.in_ipvs(number) < MANY:
+            if active_in_ipvs(site, number) < MANY:
                 sys.exit(f"the {role} has not renewed all connections")
             show(Bound(f"{MANY:,} open: share of a core, {role}", share, 0, MAX_SHARE, ""))
 
 
+def active_in_ipvs(site: SyncedPair, number: int) -> int:
+    """Return IPVS's counter; the time to list its connections grows with their square."""
+    lines = map(str.split, site.run(number, "cat", "/proc/net/ip_vs").splitlines())
+    return sum(int(words[4]) for words in lines if words[0] == "->" and words[4].isdigit())
+
+
 def reference_time() -> float:
-    """Return the CPU seconds of some Python, to compare the VM's speed with the host's."""
-    began = time.process_time()
-    len({number.to_bytes(4): [number] for number in range(500_000)})
+    """Return the CPU seconds of a pass's main work, to compare the VM's speed with the host's."""
+    flow = Flow(bytes(4), bytes(4), Protocol.TCP, (1, 2))
+    data, began = tuple_of(TUPLE_ORIGINAL, flow)[4:], time.process_time()
+    for _ in range(MANY):
+        ends_of(data, Family.INET)
     return time.process_time() - began
 
 
@@ -165,11 +178,9 @@ def compare() -> None:
         show(Row(f"new: {mode} adds", cost(mode) - plain, "the director's share", share, limit))
 
 
-def in_a_vm(part: str) -> int:
+def in_a_vm(parts: Sequence[str]) -> int:
     variables = f"PYTHONPATH={TESTS}", f"{HOST_TIME}={reference_time()}"
-    command = ["env", *variables, sys.executable, "-u", "-m", "bench.sync_cost", part]
-    if part == "many":  # counting its instructions takes more than an hour
-        return run_where_ipvs_is(command, Machine(cpus=1, timeout=3600))
+    command = ["env", *variables, sys.executable, "-u", "-m", "bench.sync_cost", *parts]
     with tempfile.TemporaryDirectory() as folder:
         root_image.write(image := Path(folder, "root.img"))
         return run_where_ipvs_is(command, Machine(root_image=image, timeout=3600))
@@ -178,7 +189,7 @@ def in_a_vm(part: str) -> int:
 def main(parts: Sequence[str] = ("short", "many")) -> int:
     """Run the *parts* in a VM, or here if this is one; return 1 if a figure misses its limit."""
     if not inside_vm():
-        return max(map(in_a_vm, parts))
+        return in_a_vm(parts)
     with serving():
         if "short" in parts:
             compare()
