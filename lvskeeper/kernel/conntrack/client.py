@@ -55,6 +55,8 @@ CLOSE_INIT: Final = 4
 ENTRY_TIMEOUT: Final = 7
 ENTRY_ID: Final = 12
 ENTRY_ZONE: Final = 18
+ENTRY_COOKIE, COOKIE_NUMBER = 24, 1
+"""``CTA_SYNPROXY`` and ``CTA_SYNPROXY_ISN``; each copy has them, with 0 if it had no cookie."""
 TUPLE_IP: Final = 1
 TUPLE_PROTOCOL: Final = 2
 IP_SOURCE: Final = {Family.INET: 1, Family.INET6: 3}
@@ -221,8 +223,10 @@ class ConntrackClient:
     def mark_ended(self) -> Iterator[None]:
         """Let a new SYN replace each ended TCP connection with destination NAT.
 
-        The kernel allows that only if it has seen which side closed the connection. This method
-        walks the whole table, and yields after each entry, so that the caller can give up.
+        The kernel allows that only if it has seen which side closed the connection. Behind SYN
+        cookies it tracks no SYN, and a copy accepts any ACK, so such an entry is deleted.
+
+        This walks the whole table, and yields after each entry, so that the caller can give up.
         """
         flags = attribute(TCP_FLAGS_ORIGINAL, bytes((CLOSE_INIT, CLOSE_INIT)))  # flags and mask
         change = attribute(PROTOCOL_INFO | NESTED, attribute(INFO_TCP | NESTED, flags))
@@ -232,10 +236,13 @@ class ConntrackClient:
                 message = request(CT_GET, NLM_F_DUMP, sequence, family, _WITH_DESTINATION_NAT)
                 for found in self._entries(message, sequence):
                     if _has_ended_unseen(found):
-                        ended.append(identity_of(found))
+                        ended.append((identity_of(found), _had_cookie(found)))
                     yield
-                for identity in ended:
-                    self._change(CT_NEW, identity + change, family)
+                for identity, had_cookie in ended:
+                    if had_cookie:
+                        self._change(CT_DELETE, identity, family)
+                    else:
+                        self._change(CT_NEW, identity + change, family)
                     yield
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
@@ -365,6 +372,11 @@ def has_ended(found: Mapping[int, bytes]) -> bool:
 def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
     info = _tcp_info(found)
     return info.get(TCP_STATE) in TCP_ENDED and not info[TCP_FLAGS_ORIGINAL][0] & CLOSE_INIT
+
+
+def _had_cookie(found: Mapping[int, bytes]) -> bool:
+    cookie = found.get(ENTRY_COOKIE, b"")
+    return any(attributes(cookie, 0, len(cookie)).get(COOKIE_NUMBER, b""))
 
 
 def _read_translated(

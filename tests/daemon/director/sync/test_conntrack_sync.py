@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -16,10 +17,12 @@ from msgspec.structs import replace
 from support.daemon.lone_component import director_for
 from support.harness.process_state import alive
 from support.pair.sync_pair import (
+    CLIENT,
     DOWNLOAD,
     ECHO,
     LOSS,
     PORTS,
+    PROXIED,
     SYNC,
     SYNC_DEVICE,
     VIP,
@@ -40,6 +43,7 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.kernel.conntrack import conntrackd as kernel
+from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
@@ -712,3 +716,36 @@ async def test_a_new_master_frees_the_ports_of_ended_connections(tmp_path, activ
     await asyncio.sleep(0)
     assert waiting.done() is active
     waiting.cancel()
+
+
+async def ask_from(pair: Pair, own_port: int, port: int) -> None:
+    """Make a whole connection from *own_port*, which leaves no socket at the client."""
+    with pair.inside(CLIENT):
+        endpoint = socket.socket()
+    endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    endpoint.bind(("", own_port))
+    endpoint.setblocking(False)
+    loop = asyncio.get_running_loop()
+    with endpoint:
+        async with asyncio.timeout(WAIT_TIMEOUT):
+            await loop.sock_connect(endpoint, (VIP, port))
+            await loop.sock_sendall(endpoint, b"ping\n")
+            assert await loop.sock_recv(endpoint, 5) == b"ping\n"
+            endpoint.shutdown(socket.SHUT_WR)
+            assert not await loop.sock_recv(endpoint, 1)
+
+
+@pytest.mark.parametrize("port", [ECHO, ECHO + PROXIED])
+def test_the_port_of_an_ended_connection_works_at_the_new_master(pair: Pair, port: int) -> None:
+    async def work() -> None:
+        async with serving(pair), both(pair) as sides:
+            sides["b"].keeper.follow_role(active=False)
+            await ask_from(pair, 10_000, port)
+            await until(lambda: pair.entries("b", f"-d {VIP} -p tcp --state TIME_WAIT"))
+            pair.serve_by("b")
+            sides["b"].keeper.follow_role(active=True)
+            with pair.inside("b"), contextlib.closing(ConntrackClient()) as conntrack:
+                list(conntrack.mark_ended())
+            await ask_from(pair, 10_000, port)
+
+    run(work())
