@@ -78,6 +78,8 @@ class Renewals:
         self._known: dict[_Key, _Known] = {}
         self._adoptions = ADOPTING_PASSES
         self._passed_at = -inf
+        self._timeout = inf
+        """That of the last pass: its renewals end by it, even if a reload has raised it."""
         self._alone_since = inf
         """Only a director that serves all connections sees their packets, and so their silence."""
 
@@ -99,7 +101,7 @@ class Renewals:
 
     def is_due(self, timeout: float, now: float) -> bool:
         """Return whether to make a pass; *timeout* is IPVS's for an open connection."""
-        interval = timeout / PASSES
+        interval = min(timeout, self._timeout) / PASSES
         return now - self._passed_at >= (
             min(interval, ADOPTION_INTERVAL) if self.adopts else interval
         )
@@ -136,7 +138,8 @@ class Renewals:
             elif known.has_entry and self._renews(is_copy=is_copy, is_new=not old, serves=serves):
                 plan.renew.append(known.connection)
         self._forget(before, plan, timeout, now, serves=serves)
-        self._adoptions, self._passed_at = max(0, self._adoptions - 1), now
+        self._adoptions = max(0, self._adoptions - 1)
+        self._passed_at, self._timeout = now, timeout
         return plan
 
     def _renews(self, *, is_copy: bool, is_new: bool, serves: bool) -> bool:

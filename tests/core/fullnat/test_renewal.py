@@ -102,6 +102,11 @@ def test_what_may_be_a_port_forward_does_not_end():
         assert director.look(OPEN, serves=True, silent=True, may_end=False) == Plan()
 
 
+def test_a_raised_timeout_does_not_delay_the_next_pass():
+    director = Director()
+    assert director.renewals.is_due(10 * TIMEOUT, director.now + 300)
+
+
 def test_a_pass_is_due_three_times_in_a_timeout_and_after_a_move():
     director = Director()
     renewals, now = director.renewals, director.now
