@@ -34,6 +34,10 @@ SHORT: Final = 12
 ENDED_TIMEOUT: Final = 180
 """Seconds; IPVS keeps an ended connection for 120."""
 LEASE: Final = "list set inet lvskeeper_young alive"
+OPEN: Final = ("--state", "ESTABLISHED")
+SILENCE: Final = (
+    "table inet silence { chain out { type filter hook output priority 0; udp dport 3780 drop; }; }"
+)
 QUESTION: Final = b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n"
 
 
@@ -95,6 +99,25 @@ def test_a_handover_copies_the_connections_that_are_too_young(site: SyncedPair) 
         assert (view.keeps, view.too_young, site.tracked(3 - active)) == (True, len(clients), 0)
         hand_over(site)
         assert clients.survivors() == dict.fromkeys(kinds, 3)
+    copy_after(site, 0)
+
+
+@pytest.mark.long
+def test_a_returning_peer_learns_of_the_end_of_a_young_connection(site: SyncedPair) -> None:
+    def is_open_at_the_peer() -> bool:
+        return f"sport={port} " in site.run(3 - active, "conntrack", "-L", "-p", "tcp", *OPEN)
+
+    copy_after(site, 30)
+    active, mark = site.active, time.monotonic()
+    log = site.pair.daemons[active]
+    site.run(3 - active, "nft", SILENCE)
+    log.wait_for("state_sync_peer_lost", since=mark, timeout=TIMEOUT)
+    wait_until(lambda: "expires" in site.run(active, "nft", LEASE), "connections may wait")
+    with connect_in(site.pair.lab.client, VIP4, 80, TIMEOUT) as connection:
+        port = connection.getsockname()[1]
+        site.run(3 - active, "nft", "delete table inet silence")
+        wait_until(is_open_at_the_peer, "the peer has the connection")
+    wait_until(lambda: not is_open_at_the_peer(), "the peer knows of its end", limit=TIMEOUT)
     copy_after(site, 0)
 
 

@@ -382,11 +382,12 @@ class ConntrackSync(Component):
         """Reset which connections conntrackd treats as its own, and send them to the peer."""
         self._role_changed = False
         part, control = self._process.part, self._process.control
-        if self._active is not None or part is ExchangeRole.BACKUP:
-            # conntrackd registers the kernel's whole table as own when it starts.
-            await control.query(Request.FLUSH_OWN)
-        if part is ExchangeRole.MASTER:
-            await control.query(Request.RESYNC)
+        async with self._young.suspended():
+            if self._active is not None or part is ExchangeRole.BACKUP:
+                # conntrackd registers the kernel's whole table as own when it starts.
+                await control.query(Request.FLUSH_OWN)
+            if part is ExchangeRole.MASTER:
+                await control.query(Request.RESYNC)
         await self._send_own()
 
     async def _send_own(self) -> None:

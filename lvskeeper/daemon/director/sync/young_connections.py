@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from itertools import islice, takewhile
 from math import inf
 from struct import unpack
@@ -24,6 +24,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack.labels import MAX_BATCH, Label
 from lvskeeper.kernel.network.forged_segments import signal_table
+from lvskeeper.kernel.nft.client import table_handle
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.kernel.nft.small_table import SmallTable
@@ -56,6 +57,7 @@ class YoungConnections(Component):
         self._sweeping = asyncio.Lock()
         self._changed = asyncio.Event()
         self._moves_until = -inf
+        self._is_suspended = False
         self._has_missed = asyncio.Event()
         self._searches = False
 
@@ -73,6 +75,8 @@ class YoungConnections(Component):
             return
         await self.copy_all()
         async with self._sweeping:
+            if self._sweeps is None and table_handle(numbered(copy_delay.TABLE)):
+                self._has_missed.set()  # a killed process has left connections waiting
             await asyncio.to_thread(self._table.write, copy_delay.render(delay) if delay else "")
             self._sweeps, self._moves_until = Sweeps(delay) if delay else None, -inf
         self._changed.set()
@@ -93,6 +97,24 @@ class YoungConnections(Component):
     async def copy_all(self) -> int:
         """Copy the young connections before a move, and new ones at once; return how many."""
         self._moves_until = time.monotonic() + MOVE_TIMEOUT
+        return await self._sweep_all()
+
+    @contextlib.asynccontextmanager
+    async def suspended(self) -> AsyncIterator[None]:
+        """Let no connection be young while conntrackd reads the kernel's table.
+
+        It would copy a young connection too, but not learn of its end. After a move, that copy
+        would block the client's port.
+        """
+        self._is_suspended = True
+        try:
+            with contextlib.suppress(OperatorError):  # the regular sweep reports it
+                await self._sweep_all()
+            yield
+        finally:
+            self._is_suspended = False
+
+    async def _sweep_all(self) -> int:
         total = 0
         for _ in range(MAX_LAST_SWEEPS):
             total += (count := await self._sweep())
@@ -124,7 +146,8 @@ class YoungConnections(Component):
         """Renew or end the lease, and copy the connections that are due; return how many."""
         async with self._sweeping:
             sweeps = self._sweeps
-            waits = self._may_wait() and time.monotonic() >= self._moves_until
+            is_paused = self._is_suspended or time.monotonic() < self._moves_until
+            waits = self._may_wait() and not is_paused
             if sweeps is None or (sweeps.is_idle and not waits):
                 return 0
             if sweeps.is_late(time.monotonic()):

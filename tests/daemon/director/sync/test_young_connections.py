@@ -225,6 +225,36 @@ def test_without_the_daemon_connections_are_copied_at_once_and_it_finds_the_othe
     run(work)
 
 
+def test_no_connection_is_young_while_conntrackd_reads_the_table(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        before = await site.connect()
+        async with site.young.suspended():
+            await site.sweep()
+            meanwhile = await site.connect()
+        for name, reader, writer in (before, meanwhile):
+            writer.write_eof()
+            await reader.read()
+            await until(lambda name=name: "ended" in site.events(name))
+        await site.sweep()
+        assert site.events((await site.connect())[0]) == ["new"]
+
+    run(work)
+
+
+def test_a_successor_copies_the_connections_that_a_killed_process_left_waiting(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        name, _, _ = await site.connect()
+        with contextlib.closing(Site(site.pair)) as successor:
+            await successor.configure(ENDLESS)
+            assert successor.young.is_late
+            await successor.search()
+        assert site.events(name) == ["new", "open"]
+
+    run(work)
+
+
 def test_with_a_full_set_connections_are_copied_at_once(run):
     async def work(site):
         await site.configure(ENDLESS)
