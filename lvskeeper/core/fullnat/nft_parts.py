@@ -169,6 +169,7 @@ def _of_family(family: Family) -> tuple[Container, ...]:
         members("fellow", Shape.ADDRESS, "the other real servers"),
         members("hold_vip", Shape.ADDRESS, "the hold of a take-over"),
         members("hold_lip", Shape.ADDRESS, "the hold of a take-over"),
+        members("hold_server", Shape.PORT, "the hold of a take-over"),
     )
 
 

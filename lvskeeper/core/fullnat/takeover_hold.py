@@ -10,7 +10,6 @@ contains the packet's family. The kernel removes that element when its timeout e
 lvskeeper has died.
 """
 
-from collections.abc import Iterable
 from typing import Final, final
 
 from msgspec import Struct
@@ -26,11 +25,11 @@ from lvskeeper.core.fullnat.nft_parts import (
     Slot,
     family_digit,
 )
-from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.units import Address
 
 SERVERS_COUNTER, CLIENTS_COUNTER = "held_servers", "held_clients"
-"""Named counters: packets of real servers to LIPs, TCP segments of clients to VIPs."""
+"""Named counters: packets of real servers, TCP segments of clients to VIPs."""
 
 HELD: Final = "held"
 HOOK_PRIORITY: Final = INPUT_PRIORITY + 3
@@ -49,11 +48,17 @@ class Hold(Struct, frozen=True):
     """TCP segments to these addresses are held, except SYN."""
     lips: frozenset[Address] = frozenset()
     """TCP, UDP and SCTP packets to these addresses are held, except SYN."""
+    servers: frozenset[DestKey] = frozenset()
+    """Forwarded TCP segments from these real servers are held, except SYN.
+
+    With NAT, such a segment would get an entry of its own. The copy would clash with that entry,
+    and the kernel would change the client's port.
+    """
 
     @property
     def used(self) -> bool:
         """Whether there is anything to hold."""
-        return bool(self.vips or self.lips)
+        return bool(self.vips or self.lips or self.servers)
 
     def counters(self) -> tuple[str, ...]:
         """Return the named counters."""
@@ -61,22 +66,28 @@ class Hold(Struct, frozen=True):
 
     def containers(self) -> tuple[Container, ...]:
         """Return the sets."""
-        names = (SWITCH, *(f"hold_{kind}{digit}" for digit in "46" for kind in ("vip", "lip")))
+        kinds = ("vip", "lip", "server") if self.servers else ("vip", "lip")
+        names = (SWITCH, *(f"hold_{kind}{digit}" for digit in "46" for kind in kinds))
         return tuple(CONTAINERS[name] for name in names) if self.used else ()
 
     def chains(self) -> tuple[Chain, ...]:
-        """Return the chain that drops packets, and the chain with the hook."""
-        return (_DROPPING, _INPUT) if self.used else ()
+        """Return the chains that drop packets, and the chains with the hooks."""
+        forwarded = (_DROPPING_REPLIES, _FORWARD) if self.servers else ()
+        return (_DROPPING, _INPUT, *forwarded) if self.used else ()
 
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the sets of addresses."""
-        return dict.fromkeys((*_slots("vip", self.vips), *_slots("lip", self.lips)), MEMBER)
+        slots = (
+            *(_slot("vip", address) for address in self.vips),
+            *(_slot("lip", address) for address in self.lips),
+            *(_slot("server", *server) for server in self.servers),
+        )
+        return dict.fromkeys(slots, MEMBER)
 
 
-def _slots(kind: str, addresses: Iterable[Address]) -> Iterable[Slot]:
-    for address in addresses:
-        key = ServiceKey(Family.of(address), Protocol.TCP, address)
-        yield Slot(f"hold_{kind}{family_digit(key.family)}", key)
+def _slot(kind: str, address: Address, port: int = 0) -> Slot:
+    key = ServiceKey(Family.of(address), Protocol.TCP, address, port)
+    return Slot(f"hold_{kind}{family_digit(key.family)}", key)
 
 
 def _drop(match: str, container: str, counter: str) -> Rule:
@@ -84,19 +95,30 @@ def _drop(match: str, container: str, counter: str) -> Rule:
     return Rule(f"{match} @{container} counter name {counter} drop", references)
 
 
+def _hooked(name: str, hook: str, dropping: Chain) -> Chain:
+    text = f"ct state new,invalid meta nfproto @{SWITCH} goto {dropping.name}"
+    return Chain(name, (Rule(text, (f"@{SWITCH}",)),), f"filter {hook} {HOOK_PRIORITY}")
+
+
 _OF_SERVERS: Final = "meta l4proto { tcp, udp, sctp }"
+_UNLESS_SYN: Final = Rule("tcp flags & (fin | syn | rst | ack) == syn accept", ("accept",))
 _DROPPING: Final = Chain(
     HELD,
     (
-        Rule("tcp flags & (fin | syn | rst | ack) == syn accept", ("accept",)),
+        _UNLESS_SYN,
         _drop(f"{_OF_SERVERS} ip daddr", "hold_lip4", SERVERS_COUNTER),
         _drop(f"{_OF_SERVERS} ip6 daddr", "hold_lip6", SERVERS_COUNTER),
         _drop("meta l4proto tcp ip daddr", "hold_vip4", CLIENTS_COUNTER),
         _drop("meta l4proto tcp ip6 daddr", "hold_vip6", CLIENTS_COUNTER),
     ),
 )
-_INPUT: Final = Chain(
-    SWITCH,
-    (Rule(f"ct state new,invalid meta nfproto @{SWITCH} goto {HELD}", (f"@{SWITCH}",)),),
-    f"filter input {HOOK_PRIORITY}",
+_DROPPING_REPLIES: Final = Chain(
+    f"{HELD}_replies",
+    (
+        _UNLESS_SYN,
+        _drop("ip saddr . tcp sport", "hold_server4", SERVERS_COUNTER),
+        _drop("ip6 saddr . tcp sport", "hold_server6", SERVERS_COUNTER),
+    ),
 )
+_INPUT: Final = _hooked(SWITCH, "input", _DROPPING)
+_FORWARD: Final = _hooked(f"{SWITCH}_replies", "forward", _DROPPING_REPLIES)

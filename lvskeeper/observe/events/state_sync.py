@@ -105,7 +105,7 @@ class StateSyncHoldEnded(Event, frozen=True):
 
     NAME: ClassVar = "state_sync_hold_ended"
     LEVEL: ClassVar = Level.NOTICE
-    servers: Annotated[int, "packets from real servers to LIPs that were dropped"]
+    servers: Annotated[int, "packets from real servers that were dropped"]
     clients: Annotated[int, "packets from clients to VIPs that were dropped"]
     took: Annotated[str, "duration"]
 

@@ -40,6 +40,7 @@ from lvskeeper.core.fullnat.ruleset import Ruleset, Source, expected_content, re
 from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.core.fullnat.table_content import differences
 from lvskeeper.core.fullnat.takeover_hold import Hold
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
@@ -89,6 +90,7 @@ RULESET: Final = Ruleset(
     hold=Hold(
         frozenset(map(parse_address, (VIP4, VIP6))),
         frozenset(map(parse_address, (*LIPS4, *LIPS6))),
+        frozenset(DestKey(parse_address(server), PORT) for server in (SERVER4, SERVER6)),
     ),
 )
 
@@ -197,6 +199,29 @@ def test_strays_are_answered_but_for_the_time_of_a_hold_that_ends_by_itself(
         return resets()[0] > before[0] + 1
 
     wait_until(answered)
+
+
+@RARELY_ON_IPVS
+@pytest.mark.parametrize(
+    ("server", "client", "gateway"),
+    [(SERVER4, CLIENT4, "10.0.0.1"), (SERVER6, CLIENT6, "fd00::1")],
+)
+def test_a_reply_through_nat_gets_no_entry_of_its_own_during_a_hold(
+    site: Site, server: str, client: str, gateway: str
+) -> None:
+    def tracked(port: int) -> bool:
+        with site.network.inside(DIRECTOR):
+            return bool(run(f"conntrack -L -p tcp -s {server} -d {client} --sport {port}"))
+
+    site.hold(LONG)
+    resets = site.counted(SERVER, "resets")
+    with site.network.inside(SERVER):
+        run(f"ip route add {client} via {gateway}")
+        for port in (PORT, PORT + 1):  # the client resets the second
+            send_segment((server, port), (client, next(STRAY_PORTS)), ACK)
+        wait_until(lambda: site.held() == (1, 0) and site.counted(SERVER, "resets") > resets)
+        run(f"ip route del {client}")
+    assert not tracked(PORT)
 
 
 @pytest.mark.parametrize("vip", [VIP4, VIP6])

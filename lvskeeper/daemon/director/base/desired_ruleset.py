@@ -3,8 +3,9 @@
 These are plain functions of values, for the IPVS process and for ``lvskeeper plan``.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
+from itertools import product
 from typing import Final, TypeAlias
 
 from msgspec.structs import replace
@@ -17,7 +18,7 @@ from lvskeeper.core.fullnat.ruleset import KEEP, Ruleset, Source, covering, expe
 from lvskeeper.core.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
 from lvskeeper.core.fullnat.table_content import Content, differences
 from lvskeeper.core.fullnat.takeover_hold import Hold
-from lvskeeper.core.ipvs.types import TRANSLATING, Forward, ServiceKey
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.director.base.shared_machine import shared_machine
 from lvskeeper.daemon.specs.director import (
@@ -209,7 +210,18 @@ def _hold(spec: DirectorSpec, pools: Iterable[Pool]) -> Hold:
         else:
             excluded.update(key.address for key in virtual.keys)
     lips = (address for pool in pools for address in (*pool.v4, *pool.v6))
-    return Hold(frozenset(included - excluded), frozenset(lips))
+    # Only with a delay can a copy come after the replies; their chain costs each packet some time.
+    servers = _nat_servers(spec) if spec.state_sync.copy_after else ()
+    return Hold(frozenset(included - excluded), frozenset(lips), frozenset(servers))
+
+
+def _nat_servers(spec: DirectorSpec) -> Iterator[DestKey]:
+    """Yield the real servers that answer TCP through NAT from a known port."""
+    for virtual in spec.virtual_servers:
+        for key, server in product(virtual.keys, virtual.servers):
+            port = server.port or key.port
+            if port and server.forward is Forward.NAT and (key.fwmark or is_tcp(key)):
+                yield DestKey(server.address, port)
 
 
 def returns_through_director(virtual: VirtualServerSpec) -> bool:

@@ -103,6 +103,16 @@ def test_an_address_with_a_service_whose_answers_pass_us_by_is_not_held() -> Non
     assert held(director(WEB), director(MARK, forward=Forward.NAT), sync=sync)[0] == {VIP}
 
 
+@pytest.mark.parametrize(
+    ("forward", "delay", "is_held"),
+    [(Forward.NAT, 1, True), (Forward.NAT, 0, False), (Forward.FULLNAT, 1, False)],
+)
+def test_replies_through_nat_are_held_where_copies_are_delayed(forward, delay, is_held) -> None:
+    spec = replace(director(WEB, forward=forward), state_sync=StateSyncSpec(copy_after=delay))
+    (server,) = spec.virtual_servers[0].servers
+    assert ruleset_of(spec).hold.servers == ({(server.address, server.port)} if is_held else set())
+
+
 def test_conntrack_skips_services_whose_replies_it_does_not_see() -> None:
     every_port, other = replace(WEB6, port=0), replace(WEB, port=81)
     direct = director(other, every_port, MARK, forward=Forward.DR)
