@@ -5,7 +5,7 @@ But the peer's latest messages may still be on their way. Without an entry the k
 with RST, which ends the connection. If the packet is dropped instead, the sender repeats it, and
 then it finds its entry.
 
-The rules always exist, and match only packets without a connection. They act while the set ``hold``
+The rules always exist, and match no packet of an open connection. They act while the set ``hold``
 contains the packet's family. The kernel removes that element when its timeout expires, even if
 lvskeeper has died.
 """
@@ -54,6 +54,12 @@ class Hold(Struct, frozen=True):
     With NAT, such a segment would get an entry of its own. The copy would clash with that entry,
     and the kernel would change the client's port.
     """
+    has_cookies: bool = False
+    """Whether a SYN is held too if it meets the copy of an old connection from the same port.
+
+    The IPVS process frees these ports just after a take-over. Until then, the kernel's SYN proxy
+    would take the server's answer, for any service, and the client would need several attempts.
+    """
 
     @property
     def used(self) -> bool:
@@ -72,8 +78,9 @@ class Hold(Struct, frozen=True):
 
     def chains(self) -> tuple[Chain, ...]:
         """Return the chains that drop packets, and the chains with the hooks."""
-        forwarded = (_DROPPING_REPLIES, _FORWARD) if self.servers else ()
-        return (_DROPPING, _INPUT, *forwarded) if self.used else ()
+        replies = (_DROPPING_REPLIES, _FORWARD) if self.servers else ()
+        ports = (_DROPPING_SYNS, _OLD_PORTS) if self.has_cookies else ()
+        return (_DROPPING, _INPUT, *replies, *ports) if self.used else ()
 
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the sets of addresses."""
@@ -95,13 +102,14 @@ def _drop(match: str, container: str, counter: str) -> Rule:
     return Rule(f"{match} @{container} counter name {counter} drop", references)
 
 
-def _hooked(name: str, hook: str, dropping: Chain) -> Chain:
-    text = f"ct state new,invalid meta nfproto @{SWITCH} goto {dropping.name}"
+def _hooked(name: str, hook: str, dropping: Chain, match: str = "ct state new,invalid") -> Chain:
+    text = f"{match} meta nfproto @{SWITCH} goto {dropping.name}"
     return Chain(name, (Rule(text, (f"@{SWITCH}",)),), f"filter {hook} {HOOK_PRIORITY}")
 
 
 _OF_SERVERS: Final = "meta l4proto { tcp, udp, sctp }"
-_UNLESS_SYN: Final = Rule("tcp flags & (fin | syn | rst | ack) == syn accept", ("accept",))
+_SYN: Final = "tcp flags & (fin | syn | rst | ack) == syn"
+_UNLESS_SYN: Final = Rule(f"{_SYN} accept", ("accept",))
 _DROPPING: Final = Chain(
     HELD,
     (
@@ -120,5 +128,13 @@ _DROPPING_REPLIES: Final = Chain(
         _drop("ip6 saddr . tcp sport", "hold_server6", SERVERS_COUNTER),
     ),
 )
+_DROPPING_SYNS: Final = Chain(
+    f"{HELD}_ports",
+    (
+        _drop(f"{_SYN} ct state established ct original ip daddr", "hold_vip4", CLIENTS_COUNTER),
+        _drop(f"{_SYN} ct state established ct original ip6 daddr", "hold_vip6", CLIENTS_COUNTER),
+    ),
+)
+_OLD_PORTS: Final = _hooked(f"{SWITCH}_ports", "forward", _DROPPING_SYNS, "ct status dnat")
 _INPUT: Final = _hooked(SWITCH, "input", _DROPPING)
 _FORWARD: Final = _hooked(f"{SWITCH}_replies", "forward", _DROPPING_REPLIES)

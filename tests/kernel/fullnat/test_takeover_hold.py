@@ -91,6 +91,7 @@ RULESET: Final = Ruleset(
         frozenset(map(parse_address, (VIP4, VIP6))),
         frozenset(map(parse_address, (*LIPS4, *LIPS6))),
         frozenset(DestKey(parse_address(server), PORT) for server in (SERVER4, SERVER6)),
+        has_cookies=True,
     ),
 )
 

@@ -81,7 +81,7 @@ def ruleset() -> Ruleset:
     services = dict.fromkeys((*keys, key(VIP, ECHO, Protocol.UDP)), Source("web"))
     proxied = {key: SynProxy(1440) for key in keys if key.port >= PROXIED}
     lips = [parse_address(lip) for lip in (*LIPS, *LIPS6)]
-    hold = Hold(frozenset(map(parse_address, (VIP, VIP6))), frozenset(lips))
+    hold = Hold(frozenset(map(parse_address, (VIP, VIP6))), frozenset(lips), has_cookies=True)
     return Ruleset((Pool.of("web", lips),), services, Cookies(proxied), hold=hold)
 
 

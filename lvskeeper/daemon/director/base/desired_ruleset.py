@@ -212,7 +212,8 @@ def _hold(spec: DirectorSpec, pools: Iterable[Pool]) -> Hold:
     lips = (address for pool in pools for address in (*pool.v4, *pool.v6))
     # Only with a delay can a copy come after the replies; their chain costs each packet some time.
     servers = _nat_servers(spec) if spec.state_sync.copy_after else ()
-    return Hold(frozenset(included - excluded), frozenset(lips), frozenset(servers))
+    has_cookies = any(virtual.syn_proxy is not None for virtual in spec.virtual_servers)
+    return Hold(frozenset(included - excluded), frozenset(lips), frozenset(servers), has_cookies)
 
 
 def _nat_servers(spec: DirectorSpec) -> Iterator[DestKey]:

@@ -64,6 +64,7 @@ WAIT_TIMEOUT: Final = 15.0
 EACH: Final = 2
 MANY: Final = 10_000
 """Entries. A refresh of half as many overruns the default buffers of conntrackd."""
+ENDED: Final = f"-d {VIP} -p tcp --state TIME_WAIT"
 SILENCE: Final = 2.5
 """Seconds after which a peer that says something each second is lost."""
 
@@ -735,17 +736,28 @@ async def ask_from(pair: Pair, own_port: int, port: int) -> None:
             assert not await loop.sock_recv(endpoint, 1)
 
 
-@pytest.mark.parametrize("port", [ECHO, ECHO + PROXIED])
-def test_the_port_of_an_ended_connection_works_at_the_new_master(pair: Pair, port: int) -> None:
+@pytest.mark.parametrize(
+    ("port", "comes_early"), [(ECHO, False), (ECHO, True), (ECHO + PROXIED, False)]
+)
+def test_the_port_of_an_ended_connection_works_at_the_new_master(
+    pair: Pair, port: int, *, comes_early: bool
+) -> None:
     async def work() -> None:
         async with serving(pair), both(pair) as sides:
             sides["b"].keeper.follow_role(active=False)
             await ask_from(pair, 10_000, port)
-            await until(lambda: pair.entries("b", f"-d {VIP} -p tcp --state TIME_WAIT"))
+            await until(lambda: pair.entries("b", ENDED))
             pair.serve_by("b")
             sides["b"].keeper.follow_role(active=True)
+            with pair.inside("b"), contextlib.closing(HoldSwitch()) as switch:
+                assert switch.turn_on(60.0)
+            again = ask_from(pair, 10_000, port)
+            if comes_early:
+                again = asyncio.create_task(again)
+                await until(lambda: sides["b"]._held()[1])
+                assert pair.entries("b", ENDED)
             with pair.inside("b"), contextlib.closing(ConntrackClient()) as conntrack:
                 list(conntrack.mark_ended())
-            await ask_from(pair, 10_000, port)
+            await again
 
     run(work())
