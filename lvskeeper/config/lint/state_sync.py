@@ -29,7 +29,8 @@ def lint_state_sync(built: Built) -> list[Diagnostic]:
     found = [*_crossing_tunnels(built)]
     if given is None or at is None or at in built.origin.invalid:
         return found
-    return [*found, *_unused(given, at), *_instances(built, given, at), *_pools(built)]
+    found += (*_unused(given, at), *_instances(built, given, at), *_delay(built, given, at))
+    return [*found, *_pools(built)]
 
 
 def routed_link(built: Built, host: Host) -> Iterator[Diagnostic]:
@@ -102,6 +103,13 @@ def _instances(built: Built, given: StateSync, at: Directive) -> Iterator[Diagno
             "connections."
         )
         yield warning(Code.STATE_SYNC_LOSES, place(at, "interface"), message, hint)
+
+
+def _delay(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic]:
+    if given.copy_after and any(server.announce for server in built.config.served):
+        message = "whenever a node joins or returns, the other nodes lose some young connections"
+        hint = "Remove copy_after in a cluster, unless its clients connect again by themselves."
+        yield warning(Code.STATE_SYNC_LOSES, place(at, "copy_after", word=0), message, hint)
 
 
 def _pools(built: Built) -> Iterator[Diagnostic]:

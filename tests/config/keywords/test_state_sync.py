@@ -149,6 +149,13 @@ def test_a_pool_that_moves_with_the_vips_is_fine() -> None:
     assert diagnose(text) == []
 
 
+def test_a_delay_in_a_cluster_is_reported() -> None:
+    served = SERVED.replace("protocol TCP", "protocol TCP\nannounce")
+    assert (Code.STATE_SYNC_LOSES, "copy_after") in diagnose(
+        block(f"{LINK}{PEER}copy_after 1") + served
+    )
+
+
 class LinkedHost(MemoryHost):
     def networks(self, _interface):
         return [IPv4Network("10.255.0.0/24")]
