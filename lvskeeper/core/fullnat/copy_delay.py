@@ -42,12 +42,23 @@ _REPORT: Final = "ct event set jhash meta l4proto mod 1 seed 0x0 offset"
 _REPORT_LITTLE: Final = f"{_REPORT} {_NEW | _RELATED | _DESTROY | _HELPER}"
 """No packet of an open connection causes ``_HELPER``, but each change over netlink does."""
 _REPORT_ALL: Final = f"{_REPORT} {0xFFFF}"
+_IF_COPIED: Final = f"ct label {COPIED} {_REPORT_ALL} accept"
+_HOOK: Final = "postrouting priority 200"
+"""Both directions pass it, and the kernel reports a packet's events after it."""
 _FAMILIES: Final = {4: ("ip", "ipv4_addr"), 16: ("ip6", "ipv6_addr")}
 
 
 def render(delay: float) -> str:
     """Return the table for a *delay* in seconds."""
     return table_text(TABLE, _lines(delay))
+
+
+def render_remainder() -> str:
+    """Return the table for the time after ``copy_after`` was removed.
+
+    Only its next packet lets a copied connection report its end again.
+    """
+    return table_text(TABLE, chain_lines("leaving", [_IF_COPIED], _HOOK))
 
 
 def _lines(delay: float) -> Iterator[str]:
@@ -93,14 +104,13 @@ def _lines(delay: float) -> Iterator[str]:
         f"tcp flags & ack == 0 meta l4proto @{ALIVE} {_REPORT_LITTLE}",
     )
     yield from chain_lines("flagged", flagged)
-    # Both directions pass this hook, and the kernel reports a packet's events after it.
     every_packet = (
-        f"ct label {COPIED} {_REPORT_ALL} accept",
+        _IF_COPIED,
         "tcp flags & (syn | fin | rst) != 0 goto flagged",
         f"ct label {OPEN} accept",
         "meta l4proto tcp ct status assured goto established",
     )
-    yield from chain_lines("leaving", every_packet, "postrouting priority 200")
+    yield from chain_lines("leaving", every_packet, _HOOK)
 
 
 @final

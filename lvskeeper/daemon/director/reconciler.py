@@ -454,6 +454,8 @@ class Reconciler:
 
     async def follow_role(self, role: SyncRole) -> None:
         """Send connections to the peer as a master, and receive them otherwise."""
+        if role.has_lost(self._ipvs_sync.role):
+            self.young.follow_loss()
         self._ipvs_sync.role = role
         for renewal in self._renewals:
             renewal.follow_role(role)

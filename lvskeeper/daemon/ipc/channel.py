@@ -88,6 +88,13 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
     """Whether this router is master of another instance."""
     alone: bool = False
     """Whether it is master of all instances, so that no peer serves a connection."""
+    masters: int = 0
+    """The number of instances of which it is master."""
+
+    def has_lost(self, before: "SyncRole") -> bool:
+        """Return whether the peer may now serve connections that this director has served."""
+        has_fewer = self.masters < before.masters
+        return has_fewer or self.master < before.master or self.others < before.others
 
 
 @final

@@ -130,7 +130,7 @@ async def test_a_reload_sends_the_state_of_the_newly_followed_instance(
         await asyncio.wait_for(boss.masters.acquire(), LIMIT)
         await asyncio.wait_for(boss.masters.acquire(), LIMIT)
         received = await boss.apply(2, RouterSpec(instances=instances, sync_instance="VI_2"))
-        reported = SyncRole(master=True, others=True, alone=True)
+        reported = SyncRole(master=True, others=True, alone=True, masters=2)
         assert reported in received or reported in await boss.receive(reported)
 
 

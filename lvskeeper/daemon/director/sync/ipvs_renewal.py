@@ -51,7 +51,7 @@ class IpvsRenewal(Component):
         """Note the state of VRRP; there is no pass before the first."""
         old = self._role or role
         self._has_changed |= self._role is None or old != role
-        self._has_left |= old.master > role.master or old.others > role.others
+        self._has_left |= role.has_lost(old)
         self._role = role
 
     @override

@@ -58,26 +58,30 @@ class YoungConnections(Component):
         self._changed = asyncio.Event()
         self._moves_until = -inf
         self._is_suspended = False
-        self._has_missed = asyncio.Event()
-        self._searches = False
+        self._text = ""
+        self._search_is_due = asyncio.Event()
+        self._has_missed = False
 
     @property
     def is_late(self) -> bool:
         """Whether connections that are old enough may have no copy."""
         is_late = self._sweeps is not None and self._sweeps.is_late(time.monotonic())
-        return is_late or self._searches or self._has_missed.is_set()
+        return is_late or self._has_missed
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         sync = spec.state_sync
         delay = sync.copy_after if sync and sync.tracks else 0.0
-        if delay == (self._sweeps.delay if self._sweeps else 0.0):
+        remainder = copy_delay.render_remainder() if sync and self._text else ""
+        text = copy_delay.render(delay) if delay else remainder
+        if text == self._text:
             return
         await self.copy_all()
         async with self._sweeping:
-            if self._sweeps is None and table_handle(numbered(copy_delay.TABLE)):
-                self._has_missed.set()  # a killed process has left connections waiting
-            await asyncio.to_thread(self._table.write, copy_delay.render(delay) if delay else "")
+            if not self._text and table_handle(numbered(copy_delay.TABLE)):
+                self._note_miss()  # a killed process has left connections waiting
+            await asyncio.to_thread(self._table.write, text)
+            self._text = text
             self._sweeps, self._moves_until = Sweeps(delay) if delay else None, -inf
         self._changed.set()
 
@@ -85,19 +89,23 @@ class YoungConnections(Component):
     async def check_tables(self) -> None:
         was_replaced = await asyncio.to_thread(self._table.restore)
         if was_replaced and self._sweeps and not self._sweeps.is_idle:
-            self._has_missed.set()
+            self._note_miss()
 
     @override
     def jobs(self) -> Iterator[Job]:
-        yield Job("young connections", self._sweep, share=SHARE, wait=self._wait_for_sweep)
-        yield Job(
-            "missed connections", self._search, SEARCH_INTERVAL, SHARE, wait=self._has_missed.wait
-        )
+        yield Job("young connections", self._sweep_on_time, share=SHARE, wait=self._wait_for_sweep)
+        is_due = self._search_is_due.wait
+        yield Job("missed connections", self._search, SEARCH_INTERVAL, SHARE, wait=is_due)
 
     async def copy_all(self) -> int:
         """Copy the young connections before a move, and new ones at once; return how many."""
         self._moves_until = time.monotonic() + MOVE_TIMEOUT
         return await self._sweep_all()
+
+    def follow_loss(self) -> None:
+        """Have the next sweep come now and copy all, because the peer has taken an instance."""
+        self._moves_until = time.monotonic() + MOVE_TIMEOUT
+        self._changed.set()
 
     @contextlib.asynccontextmanager
     async def suspended(self) -> AsyncIterator[None]:
@@ -125,6 +133,12 @@ class YoungConnections(Component):
     def resume(self) -> None:
         """Let new connections wait again, because this director has become master."""
         self._moves_until = -inf
+        if self._sweeps:  # a copy without the label would count as young, and hide its end
+            self._search_is_due.set()
+
+    def _note_miss(self) -> None:
+        self._has_missed = True
+        self._search_is_due.set()
 
     @override
     async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
@@ -142,6 +156,9 @@ class YoungConnections(Component):
                 await self._changed.wait()
         self._changed.clear()
 
+    async def _sweep_on_time(self) -> None:
+        await (self._sweep_all() if time.monotonic() < self._moves_until else self._sweep())
+
     async def _sweep(self) -> int:
         """Renew or end the lease, and copy the connections that are due; return how many."""
         async with self._sweeping:
@@ -151,7 +168,7 @@ class YoungConnections(Component):
             if sweeps is None or (sweeps.is_idle and not waits):
                 return 0
             if sweeps.is_late(time.monotonic()):
-                self._has_missed.set()
+                self._note_miss()
             count, has_lease = await asyncio.to_thread(_sweep, sweeps, waits=waits)
         if waits and not has_lease and not await asyncio.to_thread(self._table.restore):
             raise OperatorError(
@@ -160,21 +177,20 @@ class YoungConnections(Component):
                 hint="Bring `lo` up, and let the firewall accept all output on it.",
             )
         if waits and not has_lease:
-            self._has_missed.set()
+            self._note_miss()
         return count
 
     async def _search(self) -> None:
         """Copy the connections whose elements have expired unread, or were lost with the table."""
-        self._has_missed.clear()
-        cancelled, self._searches = threading.Event(), True
+        self._search_is_due.clear()
+        cancelled = threading.Event()
         try:
             await asyncio.to_thread(_search, cancelled)
         except BaseException:
             cancelled.set()
-            self._has_missed.set()
+            self._search_is_due.set()
             raise
-        finally:
-            self._searches = False
+        self._has_missed &= self._search_is_due.is_set()
 
 
 def _read(delay: float) -> tuple[dict[bytes, float], bool]:

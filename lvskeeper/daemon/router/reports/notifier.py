@@ -123,7 +123,8 @@ class VrrpNotifier:
         else:
             self._masters.discard(name)
         count, leads = len(self._masters), followed in self._masters
-        role = SyncRole(leads, others=count > leads, alone=count >= len(self._spec.instances))
+        is_alone = count >= len(self._spec.instances)
+        role = SyncRole(leads, others=count > leads, alone=is_alone, masters=count)
         if followed and (name == followed or role != self._role):
             self._role = role
             self._send(role)

@@ -255,6 +255,34 @@ def test_a_successor_copies_the_connections_that_a_killed_process_left_waiting(r
     run(work)
 
 
+def test_the_loss_of_an_instance_copies_the_young_connections_at_once(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        name, _, _ = await site.connect()
+        job = next(site.young.jobs())
+        await job.wait()  # the new table has woken it
+        site.young.follow_loss()
+        await asyncio.wait_for(job.wait(), ENDLESS / 4)
+        await job.work()
+        assert site.events(name) == ["new", "open"]
+
+    run(work)
+
+
+def test_a_new_master_labels_its_connections_and_is_not_late_meanwhile(run):
+    async def work(site):
+        await site.configure(ENDLESS)
+        name, _, _ = await site.connect()
+        site.young.resume()
+        _, job = site.young.jobs()
+        await asyncio.wait_for(job.wait(), ENDLESS)
+        assert not site.young.is_late
+        await job.work()
+        assert site.events(name) == ["new", "open"]
+
+    run(work)
+
+
 def test_with_a_full_set_connections_are_copied_at_once(run):
     async def work(site):
         await site.configure(ENDLESS)
@@ -281,12 +309,17 @@ def test_a_saved_ruleset_loads_and_the_connections_of_the_lost_set_are_copied(ru
     run(work)
 
 
-def test_a_reload_without_the_keyword_copies_the_young_and_removes_the_table(run):
+def test_a_reload_without_the_keyword_copies_the_young_and_reports_their_ends(run):
     async def work(site):
         await site.configure(ENDLESS)
-        name, _, _ = await site.connect()
+        name, reader, writer = await site.connect()
         await site.configure(0)
         assert site.events(name) == ["new", "open"]
+        writer.write_eof()
+        await reader.read()
+        await until(lambda: "ended" in site.events(name))
+        assert "open" in site.events((await site.connect())[0])
+        await site.young.after_table(DirectorSpec())
         assert TABLE not in site.pair.run("a", "nft list tables")
 
     run(work)
