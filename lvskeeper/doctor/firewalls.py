@@ -10,6 +10,7 @@ from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.firewall.listing import FirewallTable
 from lvskeeper.core.firewall.peers import PeerFlow, stopping_rules
 from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -51,7 +52,8 @@ def _of_clients(needs: Needs, tables: tuple[FirewallTable, ...]) -> tuple[Blocki
     # The daemon sets this sysctl if a service needs it, so it need not have its value yet.
     tracked = read_number(CONNTRACK.name) == 1
     if needs.manages_sysctls and ("conntrack", 0) not in spec.sysctls:
-        tracked = tracked or bool(needs.fullnat) or needs_tracking(spec, tables, ways)
+        tracked = tracked or bool(needs.fullnat) or copies_nat(spec)
+        tracked = tracked or needs_tracking(spec, tables, ways)
     return find_blocking(spec, tables, ways, tracked=tracked)
 
 

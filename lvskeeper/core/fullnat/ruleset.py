@@ -123,7 +123,7 @@ class Ruleset(Struct, frozen=True):
     """Clients must not send the option that carries a client's address (``toa``)."""
     shared: SharedMachine = field(default_factory=SharedMachine)
     needs_conntrack: bool = False
-    """eBPF programs need connection tracking, which works only while some rule uses it."""
+    """eBPF programs or conntrackd need conntrack, which works only while some rule uses it."""
 
     def __post_init__(self) -> None:
         named = {pool.name: pool for pool in self.pools}

@@ -40,6 +40,7 @@ class Risk(StrEnum):
     FAILED = "messages to or from the peer failed within the last minute"
     REFUSED = "this kernel refused entries of the peer within the last minute"
     DELAYED = "some connections that are older than `copy_after` are not copied yet"
+    UNTRACKED = "net.ipv4.vs.conntrack is 0, so connections through NAT are not copied"
     UNSYNCED = (
         "IPVS's sync daemon is not running: connections through DR and TUN, persistence and "
         "connection counts are lost"
@@ -69,6 +70,8 @@ class Facts(Struct, frozen=True):
     """Whether connections have waited too long for their copy."""
     entries: int = 0
     """The number of entries in the kernel's conntrack table."""
+    untracked: bool = False
+    """Whether IPVS keeps connections through NAT out of that table."""
 
 
 class _Mark(NamedTuple):
@@ -114,6 +117,8 @@ class Outlook:
         found = set(self._risks_of_conntrackd(facts, now)) if facts.tracks else set()
         if facts.delayed:
             found.add(Risk.DELAYED)
+        if facts.untracked:
+            found.add(Risk.UNTRACKED)
         if facts.unsynced:
             found.add(Risk.UNSYNCED)
         elif facts.direct is False:

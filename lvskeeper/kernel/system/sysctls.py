@@ -116,6 +116,10 @@ RESETS: Final = Requirement(
 )
 """Needed for ``on_server_down reset``."""
 
+COPIES: Final = Requirement(
+    "net/ipv4/vs/conntrack", 1, "`state_sync` does not copy the connections through NAT"
+)
+
 RESCHEDULES: Final = Requirement(
     "net/ipv4/vs/conn_reuse_mode", 1, "`redispatch` cannot move clients", at_least=True
 )

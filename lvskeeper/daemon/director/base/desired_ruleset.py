@@ -67,19 +67,21 @@ def ruleset_of(
     unproxied = exempt(proxied, (key for key in every if is_tcp(key) and key not in proxied))
     with_fullnat = filter(uses_fullnat, spec.virtual_servers)
     servers = [server for virtual in with_fullnat for server in virtual.servers]
-    programs = any(virtual.sends_headers or virtual.fast_path for virtual in spec.virtual_servers)
-    tracked = tracked or any(map(counts_by_conntrack, spec.virtual_servers))
+    needs_entries = copies_nat(spec) or any(
+        virtual.sends_headers or virtual.fast_path for virtual in spec.virtual_servers
+    )
+    tracked = tracked or needs_entries or any(map(counts_by_conntrack, spec.virtual_servers))
     return Ruleset(
         pools=pools,
         services=services,
         cookies=Cookies(proxied, unproxied),
         defences=_defences(spec, every),
         hold=_hold(spec, pools),
-        one_way=_one_way(spec, every) if tracked or fullnat or proxied or programs else OneWay(),
+        one_way=_one_way(spec, every) if tracked or fullnat or proxied else OneWay(),
         has_dr_servers=any(server.forward is Forward.DR for server in servers),
         strips_toa=any(server.toa for server in servers),
         shared=shared_machine(spec, own),
-        needs_conntrack=programs,
+        needs_conntrack=needs_entries,
     )
 
 
@@ -231,6 +233,12 @@ def returns_through_director(virtual: VirtualServerSpec) -> bool:
     Otherwise conntrack sees only half of each connection, and all segments look stray.
     """
     return all(server.forward in TRANSLATING for server in virtual.servers)
+
+
+def copies_nat(spec: DirectorSpec) -> bool:
+    """Return whether ``state_sync`` needs connections through plain NAT in conntrack."""
+    servers = (server for virtual in spec.virtual_servers for server in virtual.servers)
+    return spec.state_sync is not None and any(server.forward is Forward.NAT for server in servers)
 
 
 def counts_by_conntrack(virtual: VirtualServerSpec) -> bool:

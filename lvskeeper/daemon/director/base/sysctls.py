@@ -10,7 +10,11 @@ from msgspec.structs import replace
 from lvskeeper.core.ipvs.dialect import Dialect, Traits
 from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, Protocol, ServiceFlag
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
-from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack, returns_through_director
+from lvskeeper.daemon.director.base.desired_ruleset import (
+    copies_nat,
+    needs_conntrack,
+    returns_through_director,
+)
 from lvskeeper.daemon.director.base.ping_range import PING_RANGE, allow_ping, pings
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -20,6 +24,7 @@ from lvskeeper.kernel.system.sysctls import (
     ASYMMETRIC,
     CHECKSUMS,
     CONNTRACK_MINIMUM,
+    COPIES,
     POLICIES,
     RESCHEDULES,
     RESETS,
@@ -83,6 +88,8 @@ class _Needs(Struct, frozen=True):
     """Whether IPVS sends connections to the peer for ``state_sync``."""
     resets: bool = False
     """Whether clients of failed servers are reset."""
+    copies: bool = False
+    """Whether ``state_sync`` copies connections through plain NAT."""
     checksums: bool = False
     """Whether the kernel must compute checksums itself (FULLNAT kernels)."""
     fast_path: tuple[Requirement, ...] = ()
@@ -139,6 +146,7 @@ class ManagedSysctls:
         needed += required_for_replies(self._needs.forwards)
         needed += (ASYMMETRIC,) if self._needs.shares else ()
         needed += (RESETS,) if self._needs.resets else ()
+        needed += (COPIES,) if self._needs.copies else ()
         needed += SYNCED if self._needs.syncs else ()
         needed += (CHECKSUMS,) if self._needs.checksums else ()
         needed += (TEMPLATES,) if spec.expires_templates else ()
@@ -261,8 +269,8 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
     )
     return _Needs(
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
-        syncs, resets, fast_path=required_by_fast_path(spec), datagrams=required_by_udp(spec),
-        redispatch=required_by_redispatch(spec),
+        syncs, resets, copies_nat(spec), fast_path=required_by_fast_path(spec),
+        datagrams=required_by_udp(spec), redispatch=required_by_redispatch(spec),
     )  # fmt: skip
 
 

@@ -22,6 +22,7 @@ from lvskeeper.core.fullnat.conntrackd import (
 from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.sync.check_sources import check_sources
 from lvskeeper.daemon.director.sync.conntrackd_process import (
     ConntrackdProcess,
@@ -39,6 +40,7 @@ from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.kernel.conntrack.table_size import entries
+from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.views.director import IpvsProcessView, StateSyncView
 from lvskeeper.typing_compat import override
@@ -81,6 +83,7 @@ class ConntrackSync(Component):
         self._must_switch = False
         """Whether the next poll switches to ``_wanted``; a reload does not wait for conntrackd."""
         self._applied = DirectorSpec()
+        self._copies_nat = False
         self._reloaded = False
         """Whether a reload may have changed the check addresses that conntrackd leaves out."""
         self._active: bool | None = None
@@ -126,6 +129,7 @@ class ConntrackSync(Component):
         # Even without state sync, stop a conntrackd that an earlier IPVS process left.
         self._must_switch |= spec.state_sync is None or spec.state_sync != self._wanted
         self._wanted, self._applied, self._reloaded = spec.state_sync, spec, True
+        self._copies_nat = copies_nat(spec)
         self._process.retry_at_once()
         if self._must_switch:
             self._new_role.set()
@@ -304,6 +308,7 @@ class ConntrackSync(Component):
             direct=self._ipvs.reaches_peer if spec.direct else True,
             delayed=self._young.is_late,
             entries=entries(),
+            untracked=self._copies_nat and read_number(COPIES.name) == 0,
         )
         if not self._outlook.on_poll(facts, now):
             return

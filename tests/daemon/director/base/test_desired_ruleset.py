@@ -113,6 +113,12 @@ def test_replies_through_nat_are_held_where_copies_are_delayed(forward, delay, i
     assert ruleset_of(spec).hold.servers == ({(server.address, server.port)} if is_held else set())
 
 
+def test_copies_of_plain_nat_need_the_table_even_without_a_hold() -> None:
+    spec = director(WEB, forward=Forward.NAT)
+    assert not ruleset_of(spec).used
+    assert ruleset_of(replace(spec, state_sync=StateSyncSpec(hold=0.0))).used
+
+
 def test_conntrack_skips_services_whose_replies_it_does_not_see() -> None:
     every_port, other = replace(WEB6, port=0), replace(WEB, port=81)
     direct = director(other, every_port, MARK, forward=Forward.DR)
