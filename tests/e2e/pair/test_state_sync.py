@@ -79,7 +79,12 @@ def is_ready(site: SyncedPair) -> bool:
 
 
 def sync_view(site: SyncedPair, number: int) -> StateSyncView:
-    return Client(site.pair.daemons[number].run_dir).snapshot().director.state_sync
+    """Return the view; on a busy VM the IPVS process may answer late, but it must not die."""
+    client, deadline = Client(site.pair.daemons[number].run_dir), time.monotonic() + TIMEOUT
+    while (snapshot := client.snapshot()).director is None:
+        assert time.monotonic() < deadline, snapshot.problems
+    assert not any(role.deaths for role in snapshot.daemon.roles)
+    return snapshot.director.state_sync
 
 
 def hand_over(site: SyncedPair) -> None:

@@ -9,10 +9,11 @@ import pytest
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.pair import VIP4, WEB
 from lvskeeper.lab.synced import DOWNLOAD, SyncedPair, wait_until
-from lvskeeper.lab.topology import CLIENTS, local_addresses, real_server
+from lvskeeper.lab.topology import local_addresses, real_server
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(600)]
 
+CLIENTS: Final = "192.0.2.0/24"
 KINDS: Final = ("chatty", "idle", "download")
 SERVICES: Final = "".join(
     f"virtual_server {VIP4} {port} {{\n  lb_algo rr\n  lb_kind NAT\n  protocol TCP\n"
