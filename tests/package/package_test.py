@@ -59,7 +59,8 @@ def test_what_was_installed_is_whole_and_has_its_user(machine: Machine) -> None:
 
 
 def test_its_libraries_are_its_own(machine: Machine) -> None:
-    assert machine.chroot("python3", "-c", "import msgspec", check=False).returncode == 1
+    python = machine.chroot("sh", "-c", "echo /usr/bin/python3.??").stdout.strip()
+    assert machine.chroot(python, "-c", "import msgspec", check=False).returncode == 1
     names = machine.chroot("dpkg", "-L", "lvskeeper").stdout.splitlines()
     outside = [name for name in names if ".dist-info" in name
                and not name.startswith("/usr/lib/lvskeeper/")]  # fmt: skip
