@@ -84,7 +84,8 @@ class Box:
         """The daemon imports modules for a reload, a script, and a role that has died."""
         self.write(OWN if unit == "lvskeeper" else KEEPALIVED, TRACKING % "/bin/true")
         self.run("lvskeeper reload")
-        self.run(f"kill -9 {re.search(r'router: pid (.+?),', self.run('lvskeeper status'))[1]}")
+        router = re.search(r"router: pid (.+?),", self.run("lvskeeper status -o wide"))
+        self.run(f"kill -9 {router[1]}")
         wait_until(lambda: "role_revived" in self.run(f"journalctl -u {unit}"), "no new router")
         wait_until(lambda: self.call("lvskeeper status --is-master web")[0] == 0, "no master")
         assert "Traceback" not in self.run(f"journalctl -u {unit}")
