@@ -79,10 +79,8 @@ def is_ready(site: SyncedPair) -> bool:
 
 
 def sync_view(site: SyncedPair, number: int) -> StateSyncView:
-    """Return the view; on a busy VM the IPVS process may answer late, but it must not die."""
-    client, deadline = Client(site.pair.daemons[number].run_dir), time.monotonic() + TIMEOUT
-    while (snapshot := client.snapshot()).director is None:
-        assert time.monotonic() < deadline, snapshot.problems
+    snapshot = Client(site.pair.daemons[number].run_dir).snapshot()
+    assert snapshot.director, snapshot.problems
     assert not any(role.deaths for role in snapshot.daemon.roles)
     return snapshot.director.state_sync
 
