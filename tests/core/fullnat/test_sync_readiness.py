@@ -52,6 +52,7 @@ def test_every_change_is_reported_once() -> None:
         (replace(FINE, peer=False), Risk.SILENT),
         (replace(FINE, unsynced=True), Risk.UNSYNCED),
         (replace(FINE, delayed=True), Risk.DELAYED),
+        (replace(FINE, untracked=True), Risk.UNTRACKED),
         (replace(FINE, figures=replace(CALM, unconfirmed=BACKLOG + 1)), Risk.BEHIND),
         (replace(FINE, figures=replace(CALM, overruns=1)), Risk.OVERRUN),
         (replace(FINE, figures=replace(CALM, errors=1)), Risk.FAILED),

@@ -134,6 +134,11 @@ async def test_a_reload_sends_the_state_of_the_newly_followed_instance(
         assert reported in received or reported in await boss.receive(reported)
 
 
+async def test_the_loss_of_one_of_several_other_instances_counts_as_a_loss() -> None:
+    more, fewer = (SyncRole(master=True, others=True, masters=count) for count in (3, 2))
+    assert (fewer.has_lost(more), more.has_lost(fewer), more.has_lost(more)) == (True, False, False)
+
+
 def with_spec(instance: InstanceConfig, **changes: object) -> InstanceConfig:
     return replace(instance, spec=replace(instance.spec, **changes))
 

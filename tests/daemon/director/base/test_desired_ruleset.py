@@ -113,6 +113,12 @@ def test_replies_through_nat_are_held_where_copies_are_delayed(forward, delay, i
     assert ruleset_of(spec).hold.servers == ({(server.address, server.port)} if is_held else set())
 
 
+@pytest.mark.parametrize("cookies", [None, COOKIES])
+def test_syns_from_blocked_ports_are_held_only_beside_cookies(cookies) -> None:
+    spec = replace(director(WEB, cookies=cookies), state_sync=StateSyncSpec())
+    assert ruleset_of(spec).hold.has_cookies is (cookies is not None)
+
+
 def test_copies_of_plain_nat_need_the_table_even_without_a_hold() -> None:
     spec = director(WEB, forward=Forward.NAT)
     assert not ruleset_of(spec).used

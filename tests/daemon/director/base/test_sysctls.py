@@ -219,6 +219,13 @@ def test_what_a_service_needs_is_not_set_back(tmp_path: Path) -> None:
     assert tree.read("ipv4/vs/conntrack") == 1
 
 
+@pytest.mark.parametrize(("sync", "value"), [(None, 0), (StateSyncSpec(), 1)])
+def test_plain_nat_is_tracked_only_if_it_is_copied(tmp_path: Path, sync, value) -> None:
+    tree = Tree(tmp_path, conntrack=0)
+    tree.apply(DirectorSpec(virtual_servers=(NAT,), state_sync=sync))
+    assert tree.read("ipv4/vs/conntrack") == value
+
+
 def test_a_policy_is_reported_once_with_its_price_and_never_set(tmp_path: Path) -> None:
     tree = Tree(tmp_path, expire_nodest_conn=0, conn_reuse_mode=0)
 
