@@ -56,7 +56,7 @@ def render(delay: float) -> str:
 def render_remainder() -> str:
     """Return the table for the time after ``copy_after`` was removed.
 
-    Only its next packet lets a copied connection report its end again.
+    A copied connection reports its end only if a later packet of it passes this rule.
     """
     return table_text(TABLE, chain_lines("leaving", [_IF_COPIED], _HOOK))
 

@@ -79,7 +79,7 @@ class Renewals:
         self._adoptions = ADOPTING_PASSES
         self._passed_at = -inf
         self._timeout = inf
-        """That of the last pass: its renewals end by it, even if a reload has raised it."""
+        """IPVS's timeout at the last pass. The renewed entries keep it if a reload raises it."""
         self._alone_since = inf
         """Only a director that serves all connections sees their packets, and so their silence."""
 
