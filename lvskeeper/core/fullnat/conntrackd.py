@@ -26,6 +26,7 @@ from typing import Final, final
 from msgspec import Struct
 from msgspec.structs import astuple
 
+from lvskeeper.core.fullnat.hiding import OVERRUN_LISTING_DELAY
 from lvskeeper.units import Address, format_address
 
 DEFAULT_PORT: Final = 3780
@@ -116,16 +117,24 @@ def _filters(link: Link, role: ExchangeRole, own: Iterable[Address]) -> tuple[st
 
 
 def render(
-    link: Link, paths: Paths, limit: int, role: ExchangeRole, own: Iterable[Address] = ()
+    link: Link,
+    paths: Paths,
+    limit: int,
+    role: ExchangeRole,
+    own: Iterable[Address] = (),
+    *,
+    hides: bool = False,
 ) -> str:
     """Return conntrackd.conf for a machine whose ``nf_conntrack_max`` is *limit*.
 
     conntrackd reports TCP connections only when they are established and when they end: the steps
     between cost half the CPU time of short connections, as measured. It leaves out connections from
-    or to the *own* addresses, which must be neither VIPs nor real servers.
+    or to the *own* addresses, which must be neither VIPs nor real servers. With *hides*, the table
+    may have hidden connections.
     """
     paths = paths.for_file
     family = "IPv4" if len(link.address) == 4 else "IPv6"
+    resync = OVERRUN_LISTING_DELAY if hides else "On"
     entries = max(limit, MIN_ENTRIES)
     queue = max(entries, RESEND_QUEUE)  # a refresh has a message for each entry
     buckets = min(max(1 << (entries // 2).bit_length(), BUCKETS[0]), BUCKETS[1])
@@ -147,7 +156,7 @@ def render(
             f"UNIX {{\nPath {paths.socket}\n}}",
             f"NetlinkBufferSize {NETLINK_BUFFER}",
             f"NetlinkBufferSizeMaxGrowth {NETLINK_BUFFER_LIMIT}",
-            f"NetlinkOverrunResync {'On' if role is ExchangeRole.MASTER else 'Off'}",
+            f"NetlinkOverrunResync {resync if role is ExchangeRole.MASTER else 'Off'}",
             # conntrackd's default, 99, would have priority over VRRP.
             "Scheduler {\nType RR\nPriority 1\n}",
             "Filter From Kernelspace {",

@@ -4,8 +4,9 @@ A table hides the changes of a young connection's state, and notes the connectio
 ends. The daemon reads that set, and adds a label to each connection that has stayed. Such a change
 over netlink reports the whole entry, so conntrackd copies it.
 
-- Beginnings and ends are always reported. Other programs count on them, and conntrackd would keep
-  an entry for ever whose end is hidden.
+- A connection that may have a copy reports its end: conntrackd would keep it for ever otherwise.
+- Under a second lease, a short connection is hidden: it reports nothing at all, which saves half
+  of the cost. :mod:`lvskeeper.core.fullnat.hiding` decides when that is safe.
 - A connection enters the set with the last packet of its handshake, so a SYN flood does not.
 - If the set is full, or the daemon does not renew its lease, new connections are copied at once.
 """
@@ -25,26 +26,42 @@ from lvskeeper.core.fullnat.timed_sets import (
 TABLE: Final = "lvskeeper_young"
 SETS: Final = {4: "young4", 16: "young6"}
 """By the size of an address. A key has the client, the service, and then their ports."""
-RENEW_MARK, REVOKE_MARK = 0x4C5300FD, 0x4C5300FC
-"""Firewall marks of the segments by which the daemon renews and ends its lease."""
-OPEN, COPIED, HALF_CLOSED = 127, 126, 125
-"""Bits of ``ct label``. Other programs use ``ct mark``, or count labels from 0."""
+HIDING: Final = "hiding"
+"""A set like ``ALIVE``, for the second lease."""
+RENEW_MARK, REVOKE_MARK, HIDE_MARK = 0x4C5300FD, 0x4C5300FC, 0x4C5300FB
+"""Firewall marks of the segments by which the daemon asks for the first lease, none, or both."""
+
+# Bits of `ct label`. Other programs use `ct mark`, or count labels from 0.
+DELAYED: Final = 127
+"""It began under the lease. The rules leave all other connections alone."""
+COPIED: Final = 126
+SETTLED: Final = 125
+"""Only its SYN, FIN and RST need the rules. The daemon takes this away when it adds ``COPIED``."""
+_VISIBLE: Final = 124
+"""It began without the second lease, so it reports its beginning and its end."""
+_CLIENT_CLOSED, _SERVER_CLOSED = 123, 122
 
 SWEEPS: Final = 2
 """Readings of the set within one delay."""
 LIFETIME: Final = 4
 """Delays for which an element stays, because a reading can be late or miss an element."""
 
-_NEW, _RELATED, _DESTROY, _HELPER = 1 << 0, 1 << 1, 1 << 2, 1 << 6
+_NEW, _RELATED, _DESTROY, _HELPER, _LABEL = 1 << 0, 1 << 1, 1 << 2, 1 << 6, 1 << 10
 """Events, from ``nf_conntrack_common.h``."""
 _REPORT: Final = "ct event set jhash meta l4proto mod 1 seed 0x0 offset"
 """Takes a constant. nft would list a plain one with names that it cannot load again."""
-_REPORT_LITTLE: Final = f"{_REPORT} {_NEW | _RELATED | _DESTROY | _HELPER}"
+_REPORT_END: Final = f"{_REPORT} {_DESTROY | _HELPER}"
 """No packet of an open connection causes ``_HELPER``, but each change over netlink does."""
-_REPORT_ALL: Final = f"{_REPORT} {0xFFFF}"
-_IF_COPIED: Final = f"ct label {COPIED} {_REPORT_ALL} accept"
+_REPORT_BOTH_ENDS: Final = f"{_REPORT} {_NEW | _RELATED | _DESTROY | _HELPER}"
+_REPORT_NOTHING: Final = "ct event set 0"
+_REPORT_ALL: Final = f"{_REPORT} {0xFFFF & ~_LABEL}"
+"""The next data would report the new label, with the short timeout of unacknowledged data."""
+_COPY: Final = f"ct label set {COPIED} ct label set {SETTLED} {_REPORT_ALL}"
 _HOOK: Final = "postrouting priority 200"
 """Both directions pass it, and the kernel reports a packet's events after it."""
+_FLAGS: Final = "@th,104,8"
+"""``tcp flags`` without its test of the protocol, which labels and leases imply."""
+_FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
 _FAMILIES: Final = {4: ("ip", "ipv4_addr"), 16: ("ip6", "ipv6_addr")}
 
 
@@ -58,11 +75,34 @@ def render_remainder() -> str:
 
     A copied connection reports its end only if a later packet of it passes this rule.
     """
-    return table_text(TABLE, chain_lines("leaving", [_IF_COPIED], _HOOK))
+    return table_text(TABLE, chain_lines("leaving", [f"ct label {COPIED} {_COPY}"], _HOOK))
+
+
+def is_uncopied(labels: int) -> bool:
+    """Return whether a connection with these *labels* needs the daemon to get a copy."""
+    return _has(labels, DELAYED) and not _has(labels, COPIED)
+
+
+def may_end_unreported(labels: int, *, has_ended_here: bool) -> bool:
+    """Return whether the kernel may remove an entry with these *labels* without an event."""
+    if not _has(labels, DELAYED) or _has(labels, _VISIBLE):
+        return False
+    if _has(labels, COPIED):  # perhaps after its last packet
+        return has_ended_here and not _has(labels, SETTLED)
+    return _has(labels, SETTLED)
+
+
+def _has(labels: int, bit: int) -> bool:
+    return bool(labels >> bit & 1)
 
 
 def _lines(delay: float) -> Iterator[str]:
-    yield timed_set(ALIVE, "type inet_proto", delay)
+    """Yield the table's lines.
+
+    Each test counts (tests/bench/sync_cost.py), so the usual cases come first. The rules with
+    ``ct label ==`` are only shortcuts for the rules after them: it costs half of a bit's test.
+    """
+    yield from (timed_set(lease, "type inet_proto", delay) for lease in (ALIVE, HIDING))
     updates = []
     for size, (ip, address) in _FAMILIES.items():
         kind = f"type {address} . {address} . inet_service . inet_service"
@@ -73,44 +113,88 @@ def _lines(delay: float) -> Iterator[str]:
         )
         updates.append(f"meta l4proto tcp update @{SETS[size]} {{ {key}")
 
-    yield from chain_lines("copy", [f"ct label set {COPIED} {_REPORT_ALL}"])
-    established = (
-        "meta skuid >= 0 accept",  # the machine's own connections
-        f"meta l4proto != @{ALIVE} goto copy",
-        "ct zone != 0 goto copy",
-        f"ct label set {OPEN}",
-        # An entry that is older than this table has no room for labels.
-        *(f"ct label {OPEN} {add} }} {_REPORT_LITTLE} accept" for add in updates),
-        "goto copy",
-    )
-    yield from chain_lines("established", established)
-    yield from chain_lines("ended", (f"{add} {ENDED} }} accept" for add in updates))
-    ending = (
-        "tcp flags & syn == syn goto copy",  # a new connection continues the entry of an old one
-        "tcp flags & rst == rst goto ended",
-        f"ct label {HALF_CLOSED} goto ended",  # one side may close long before the other
-        f"ct label set {HALF_CLOSED}",
-    )
-    yield from chain_lines("ending", ending)
-    lease = (
-        f"meta mark {RENEW_MARK:#x} update @{ALIVE} {{ meta l4proto }} drop",
-        f"meta mark {REVOKE_MARK:#x} update @{ALIVE} {{ meta l4proto {ENDED} }} drop",
-    )
-    yield from chain_lines("lease", lease)
+    yield from chain_lines("copy", [_COPY])
+    yield from _lease_lines()
+    yield from _opening_lines(updates)
+    yield from _closing_lines(updates)
+    waiting = f"ct label == {DELAYED} | {SETTLED}"
     flagged = (
-        f"ct label {OPEN} goto ending",
-        "tcp flags & syn == 0 goto lease",
-        "meta skuid >= 0 accept",
-        f"tcp flags & ack == 0 meta l4proto @{ALIVE} {_REPORT_LITTLE}",
+        f"{_FLAGS} & {_SYN} != 0 goto opening",
+        f"{waiting} goto first_close",
+        f"{waiting} | {_SERVER_CLOSED} ct direction original goto hide",
+        f"{waiting} | {_CLIENT_CLOSED} ct direction reply goto hide",
+        f"ct label {DELAYED} goto closing",
+        "goto lease",
     )
     yield from chain_lines("flagged", flagged)
     every_packet = (
-        _IF_COPIED,
-        "tcp flags & (syn | fin | rst) != 0 goto flagged",
-        f"ct label {OPEN} accept",
-        "meta l4proto tcp ct status assured goto established",
+        f"{_FLAGS} & {_SYN | _FIN | _RST} != 0 goto flagged",
+        f"ct label & {SETTLED} != {SETTLED} goto unsettled",
     )
     yield from chain_lines("leaving", every_packet, _HOOK)
+
+
+def _lease_lines() -> list[str]:
+    def renew(lease: str) -> str:
+        return f"update @{lease} {{ meta l4proto }}"
+
+    def end(lease: str) -> str:  # the update alone would grant a missing lease for a tick
+        return f"meta l4proto @{lease} update @{lease} {{ meta l4proto {ENDED} }}"
+
+    actions = (
+        (HIDE_MARK, f"{renew(ALIVE)} {renew(HIDING)} drop"),
+        (RENEW_MARK, end(HIDING)),
+        (RENEW_MARK, f"{renew(ALIVE)} drop"),
+        (REVOKE_MARK, end(HIDING)),
+        (REVOKE_MARK, end(ALIVE)),
+        (REVOKE_MARK, "drop"),
+    )
+    return chain_lines("lease", (f"meta mark {mark:#x} {action}" for mark, action in actions))
+
+
+def _opening_lines(updates: Iterable[str]) -> Iterator[str]:
+    first = "ct status & confirmed == 0 ct zone 0"
+    delay = f"ct label set {DELAYED}"
+    opening = (
+        f"{_FLAGS} & {_ACK} != 0 accept",
+        "meta skuid >= 0 accept",  # the machine's own connections
+        f"{first} meta l4proto @{HIDING} {delay} {_REPORT_END} accept",
+        f"{first} meta l4proto @{ALIVE} {delay} ct label set {_VISIBLE} {_REPORT_BOTH_ENDS} accept",
+        f"ct label {SETTLED} goto copy",  # a new connection continues the entry of an old one
+    )
+    yield from chain_lines("opening", opening)
+    waits = [
+        f"ct status assured meta l4proto @{ALIVE} {add} }} ct label set {SETTLED} accept"
+        for add in updates
+    ]
+    unsettled = (
+        f"ct label == {DELAYED} {waits[0]}",
+        f"ct label & {DELAYED} != {DELAYED} accept",
+        f"ct label {COPIED} goto copy",
+        *waits,
+        "ct status assured goto copy",
+    )
+    yield from chain_lines("unsettled", unsettled)
+
+
+def _closing_lines(updates: Iterable[str]) -> Iterator[str]:
+    leaves = [f"{add} {ENDED} }} accept" for add in updates]
+    yield from chain_lines("hide", (f"{_REPORT_NOTHING} {leave}" for leave in leaves))
+    yield from chain_lines("ended", (f"ct label & {_VISIBLE} != {_VISIBLE} goto hide", *leaves))
+    first_close = (  # one side may close long before the other, and repeat its FIN
+        f"{_FLAGS} & {_RST} != 0 goto ended",
+        f"ct direction original ct label set {_CLIENT_CLOSED} accept",
+        f"ct label set {_SERVER_CLOSED}",
+    )
+    yield from chain_lines("first_close", first_close)
+    closing = (
+        f"ct label {COPIED} goto copy",
+        f"ct label {_SERVER_CLOSED} ct direction original goto ended",
+        f"ct label {_CLIENT_CLOSED} ct direction reply goto ended",
+        f"ct label {SETTLED} goto first_close",
+        f"{_FLAGS} & {_RST} == 0 ct status seen-reply goto copy",  # the handshake's ACK was lost
+    )
+    yield from chain_lines("closing", closing)
 
 
 @final

@@ -152,7 +152,7 @@ class Reconciler:
         handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
         self._ipvs_sync = IpvsSync(self)
         self._renewals = [IpvsRenewal(self, self._ipvs_sync, protocol) for protocol in Protocol]
-        self.young = YoungConnections(self, self._may_delay_copies)
+        self.young = YoungConnections(self, self._may_delay_copies, self._may_hide_connections)
         self.state_sync = ConntrackSync(
             self, self._ipvs_sync, self.young, held=self.nft_ruleset.held, spare_dir=state_dir
         )
@@ -465,6 +465,9 @@ class Reconciler:
 
     def _may_delay_copies(self) -> bool:
         return self.state_sync.sends and not self.vips.withheld
+
+    def _may_hide_connections(self) -> bool:
+        return self.state_sync.allows_hiding
 
     def _track_connections(self, needed: bool) -> None:
         """Set the sysctl that plain NAT needs behind some firewalls."""

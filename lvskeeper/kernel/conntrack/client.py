@@ -266,10 +266,20 @@ class ConntrackClient:
 
     def forget_one(self, protocol: Protocol, client: DestKey, service: DestKey) -> None:
         """Delete the entry of a connection, if it still exists."""
+        self._change_one(CT_DELETE, protocol, client, service)
+
+    def prolong(self, protocol: Protocol, client: DestKey, service: DestKey, seconds: int) -> None:
+        """Let the entry of a connection last for *seconds*, or until its next packet."""
+        timeout = attribute(ENTRY_TIMEOUT, seconds.to_bytes(4))
+        self._change_one(CT_NEW, protocol, client, service, timeout)
+
+    def _change_one(
+        self, kind: int, protocol: Protocol, client: DestKey, service: DestKey, more: bytes = b""
+    ) -> None:
         family = Family.of(client.address)
         key = attribute(TUPLE_ORIGINAL | NESTED, _tuple(protocol, client, service, family))
         try:
-            self._change(CT_DELETE, key, family)
+            self._change(kind, key + more, family)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
@@ -367,6 +377,12 @@ def is_open(found: Mapping[int, bytes]) -> bool:
 def has_ended(found: Mapping[int, bytes]) -> bool:
     """Return whether an entry is a TCP connection that is closed or reset."""
     return _tcp_info(found).get(TCP_STATE) in TCP_ENDED
+
+
+def is_injected(found: Mapping[int, bytes]) -> bool:
+    """Return whether a program such as conntrackd has created an entry, and not a packet."""
+    bypasses_ipvs = int.from_bytes(found.get(ENTRY_STATUS, b"")) & DESTINATION_NAT
+    return ENTRY_COOKIE in found and bool(bypasses_ipvs or not _had_cookie(found))
 
 
 def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:

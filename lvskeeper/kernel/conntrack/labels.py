@@ -1,49 +1,70 @@
-"""Adds a label to conntrack entries; the kernel reports each such entry as a whole."""
+"""Reads and changes the labels of conntrack entries; the kernel reports a changed entry whole."""
 
 import errno
 from collections.abc import Iterator, Sequence
-from struct import calcsize, pack
-from typing import Final, final
+from struct import Struct, calcsize
+from typing import Final, NamedTuple, Self, final
 
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.kernel.conntrack import client as ct
-from lvskeeper.kernel.conntrack.own_entries import flow_of, tuple_of
+from lvskeeper.kernel.conntrack.own_entries import tuple_of
 from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import FIRST, attributes, open_netfilter_socket, request
 from lvskeeper.kernel.nft.own_flows import Flow
-from lvskeeper.netlink import NLM_F_ACK, NLM_F_DUMP, CodecError, attribute
+from lvskeeper.netlink import ATTRIBUTE, NLM_F_ACK, NLM_F_DUMP, CodecError, attribute, messages
 
 MAX_BATCH: Final = 100
-"""Entries of one :meth:`Label.add`; the socket must have room for as many errors."""
+"""Entries of one :meth:`Labels.replace`; the socket must have room for as many errors."""
 
 _LABELS, _LABELS_MASK = 22, 23
 _BITS, _WORD = 128, 8 * calcsize("L")
+_WORDS: Final = Struct(f"{_BITS // _WORD}L")
+_LABELS_HEADER: Final = attribute(_LABELS, bytes(_WORDS.size))[: ATTRIBUTE.size]
 _HARMLESS: Final = frozenset({errno.ENOENT, errno.ENOSPC})
 """The entry has ended, or it is older than the first rule with a label."""
 
 
 @final
-class Label:
-    """One bit of ``ct label``. The methods raise :class:`OperatorError`."""
+class LabelledEntry(NamedTuple):
+    """An entry of connection tracking, with at least its original tuple."""
 
-    def __init__(self, bit: int) -> None:
-        place, shift = divmod(bit, _WORD)
-        words = [1 << shift if word == place else 0 for word in range(_BITS // _WORD)]
-        self._value: Final = pack(f"{len(words)}L", *words)
+    family: Family
+    attributes: dict[int, bytes]
+
+    @classmethod
+    def of(cls, flow: Flow) -> Self:
+        """Return the entry whose original direction is *flow*."""
+        original = tuple_of(ct.TUPLE_ORIGINAL, flow)[ATTRIBUTE.size :]
+        return cls(Family.of(flow.source), {ct.TUPLE_ORIGINAL: original})
+
+    @property
+    def labels(self) -> int:
+        """Its labels as the bits of a number."""
+        data = self.attributes.get(_LABELS)
+        words = _WORDS.unpack(data) if data else ()
+        return sum(word << place * _WORD for place, word in enumerate(words))
+
+
+@final
+class Labels:
+    """The bits of ``ct label``. The methods raise :class:`OperatorError`."""
+
+    def __init__(self) -> None:
         self._channel: Final = NetlinkChannel(open_netfilter_socket)
 
     def close(self) -> None:
         """Close the socket."""
         self._channel.close()
 
-    def add(self, flows: Sequence[Flow]) -> None:
-        """Add the label to the entries of at least one and at most :data:`MAX_BATCH` *flows*."""
-        change = attribute(_LABELS, self._value) + attribute(_LABELS_MASK, self._value)
+    def replace(self, entries: Sequence[LabelledEntry], old: int, new: int) -> None:
+        """Clear the bit *old* and set *new*, in one to :data:`MAX_BATCH` *entries*."""
+        change = attribute(_LABELS, _packed(1 << new))
+        change += attribute(_LABELS_MASK, _packed(1 << new | 1 << old))
         requests, sequence = [], 0
-        for count, flow in enumerate(flows, 1):
-            flags, sequence = NLM_F_ACK if count == len(flows) else 0, self._channel.sequence()
-            body = tuple_of(ct.TUPLE_ORIGINAL, flow) + change
-            requests.append(request(ct.CT_NEW, flags, sequence, Family.of(flow.source), body))
+        for count, entry in enumerate(entries, 1):
+            flags, sequence = NLM_F_ACK if count == len(entries) else 0, self._channel.sequence()
+            body = ct.identity_of(entry.attributes) + change
+            requests.append(request(ct.CT_NEW, flags, sequence, entry.family, body))
         try:
             errors = set(self._channel.batch(b"".join(requests), sequence).values()) - _HARMLESS
         except (NetlinkLostError, CodecError) as error:
@@ -51,15 +72,20 @@ class Label:
         if errors:
             ct.refuse("connections", NetlinkError(min(errors)))
 
-    def search(self) -> Iterator[Flow | None]:
-        """Yield for each entry its flow, if it is an open TCP connection without the label."""
-        sequence, wanted = self._channel.sequence(), int.from_bytes(self._value)
+    def entries(self, *, needs_label: bool) -> Iterator[LabelledEntry]:
+        """Yield the entries of zone 0; with *needs_label*, skip the datagrams without any label."""
+        sequence = self._channel.sequence()
         try:
-            dump = request(ct.CT_GET, NLM_F_DUMP, sequence)
-            for data, start, end in self._channel.stream_parts(dump, sequence):
-                entry = attributes(data, start + FIRST, end)
-                has_label = int.from_bytes(entry.get(_LABELS, b"")) & wanted
-                is_found = not has_label and ct.is_open(entry)
-                yield flow_of(Family(data[start + FIRST - 4]), entry) if is_found else None
+            for data in self._channel.stream(request(ct.CT_GET, NLM_F_DUMP, sequence), sequence):
+                if needs_label and _LABELS_HEADER not in data:
+                    continue
+                for kind, _, start, end in messages(data):
+                    found = attributes(data, start + FIRST, end) if kind == ct.CT_NEW else {}
+                    if found and ct.ENTRY_ZONE not in found:  # Open vSwitch uses all bits there
+                        yield LabelledEntry(Family(data[start + FIRST - 4]), found)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             ct.refuse("connections", error)
+
+
+def _packed(labels: int) -> bytes:
+    return _WORDS.pack(*((labels >> shift) % (1 << _WORD) for shift in range(0, _BITS, _WORD)))

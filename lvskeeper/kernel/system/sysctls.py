@@ -120,6 +120,11 @@ COPIES: Final = Requirement(
     "net/ipv4/vs/conntrack", 1, "`state_sync` does not copy the connections through NAT"
 )
 
+EVENTS: Final = Requirement(
+    "net/netfilter/nf_conntrack_events", 1, "`copy_after` saves less CPU time"
+)
+"""With 2, a connection that begins while conntrackd restarts never reports an event."""
+
 RESCHEDULES: Final = Requirement(
     "net/ipv4/vs/conn_reuse_mode", 1, "`redispatch` cannot move clients", at_least=True
 )
@@ -131,6 +136,7 @@ TEMPLATES: Final = Requirement(
 )
 
 LOOSE: Final = "net/netfilter/nf_conntrack_tcp_loose"
+TIME_WAIT: Final = "net/netfilter/nf_conntrack_tcp_timeout_time_wait"
 
 
 def required_for_fullnat(

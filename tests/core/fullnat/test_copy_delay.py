@@ -1,6 +1,13 @@
 """Which elements of the set of young connections still wait for their copy."""
 
-from lvskeeper.core.fullnat.copy_delay import Sweeps
+from lvskeeper.core.fullnat.copy_delay import COPIED, DELAYED, SETTLED, Sweeps, may_end_unreported
+
+
+def test_a_connection_that_was_labelled_after_its_last_packet_is_still_hidden():
+    labelled = 1 << DELAYED | 1 << COPIED
+    assert may_end_unreported(labelled, has_ended_here=True)
+    assert not may_end_unreported(labelled, has_ended_here=False)
+    assert not may_end_unreported(labelled | 1 << SETTLED, has_ended_here=True)
 
 
 def test_a_connection_is_copied_once_and_a_later_one_from_its_port_again():

@@ -25,6 +25,7 @@ from lvskeeper.kernel.system.sysctls import (
     CHECKSUMS,
     CONNTRACK_MINIMUM,
     COPIES,
+    EVENTS,
     POLICIES,
     RESCHEDULES,
     RESETS,
@@ -90,6 +91,8 @@ class _Needs(Struct, frozen=True):
     """Whether clients of failed servers are reset."""
     copies: bool = False
     """Whether ``state_sync`` copies connections through plain NAT."""
+    delays: bool = False
+    """Whether ``state_sync`` has ``copy_after``."""
     checksums: bool = False
     """Whether the kernel must compute checksums itself (FULLNAT kernels)."""
     fast_path: tuple[Requirement, ...] = ()
@@ -147,6 +150,7 @@ class ManagedSysctls:
         needed += (ASYMMETRIC,) if self._needs.shares else ()
         needed += (RESETS,) if self._needs.resets else ()
         needed += (COPIES,) if self._needs.copies else ()
+        needed += (EVENTS,) if self._needs.delays else ()
         needed += SYNCED if self._needs.syncs else ()
         needed += (CHECKSUMS,) if self._needs.checksums else ()
         needed += (TEMPLATES,) if spec.expires_templates else ()
@@ -267,9 +271,10 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
         for virtual in spec.virtual_servers
         for server in virtual.real_servers
     )
+    delays = bool(spec.state_sync and spec.state_sync.tracks and spec.state_sync.copy_after)
     return _Needs(
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
-        syncs, resets, copies_nat(spec), fast_path=required_by_fast_path(spec),
+        syncs, resets, copies_nat(spec), delays, fast_path=required_by_fast_path(spec),
         datagrams=required_by_udp(spec), redispatch=required_by_redispatch(spec),
     )  # fmt: skip
 

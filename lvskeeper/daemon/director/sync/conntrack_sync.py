@@ -19,6 +19,7 @@ from lvskeeper.core.fullnat.conntrackd import (
     PeerWatch,
     refresh_pause,
 )
+from lvskeeper.core.fullnat.hiding import Hiding
 from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -99,6 +100,7 @@ class ConntrackSync(Component):
         self._receiving = False
         """Whether more than BACKLOG entries arrived between the last two polls."""
         self._outlook = Outlook()
+        self._hiding = Hiding()
         self._watch = PeerWatch()
         self._figures = self._reported = Figures()
         self._figures_at = -inf
@@ -114,6 +116,17 @@ class ConntrackSync(Component):
         if self._spec is None or not self._running:
             return False
         return ExchangeRole.BACKUP not in {self._process.part, self._part(self._spec)}
+
+    @property
+    def allows_hiding(self) -> bool:
+        """Whether conntrackd will not list the kernel's table before lvskeeper asks for it."""
+        return self._lists_late and self._hiding.is_allowed(asyncio.get_running_loop().time())
+
+    @property
+    def _lists_late(self) -> bool:
+        """Whether conntrackd's configuration expects hidden connections."""
+        spec, is_master = self._spec, self._process.part is ExchangeRole.MASTER
+        return bool(spec and spec.copy_after and not spec.external and is_master)
 
     @property
     def has_connections(self) -> bool:
@@ -290,6 +303,7 @@ class ConntrackSync(Component):
                 if self._running:
                     await self._take_figures(now)
                     await self._follow_part(self._spec, now)
+                    await self._follow_hiding(now)
                     if self._received != received:
                         self._free_ports()
             except (OperatorError, OSError) as error:
@@ -356,7 +370,7 @@ class ConntrackSync(Component):
         await self._find_sources()
         self._reported = self._figures = await self._process.start(spec, self._part(spec))
         self._received += self._figures.injected + self._figures.updated
-        await self._register_own()
+        await self._register_own(is_new=True)
         # Request what the peer sent while this conntrackd was not running.
         await self._process.control.query(Request.PULL_FROM_PEER)
 
@@ -383,17 +397,34 @@ class ConntrackSync(Component):
             self._outlook.on_refill(now, flushed=True)
             await self._process.control.query(Request.PULL_FROM_PEER)
 
-    async def _register_own(self) -> None:
-        """Reset which connections conntrackd treats as its own, and send them to the peer."""
+    async def _register_own(self, *, is_new: bool = False) -> None:
+        """Reset which connections conntrackd treats as its own, and send them to the peer.
+
+        With *is_new*, it has just started, and has registered the kernel's whole table.
+        """
         self._role_changed = False
         part, control = self._process.part, self._process.control
         async with self._young.suspended():
-            if self._active is not None or part is ExchangeRole.BACKUP:
-                # conntrackd registers the kernel's whole table as own when it starts.
-                await control.query(Request.FLUSH_OWN)
-            if part is ExchangeRole.MASTER:
-                await control.query(Request.RESYNC)
+            if part is ExchangeRole.MASTER and await self._young.has_hidden():
+                if is_new:
+                    await control.query(Request.FLUSH_OWN)
+                    self._hiding.postpone_listing(asyncio.get_running_loop().time())
+                self._young.report_all(is_late=is_new)
+            else:
+                if self._active is not None or part is ExchangeRole.BACKUP:
+                    await control.query(Request.FLUSH_OWN)
+                if part is ExchangeRole.MASTER:
+                    await control.query(Request.RESYNC)
+                self._hiding.on_listing()
         await self._send_own()
+
+    async def _follow_hiding(self, now: float) -> None:
+        if self._hiding.take_report(now) and self._lists_late:
+            self._young.report_all(is_late=True)
+        if self._hiding.is_listing_due(now):
+            self._hiding.postpone_listing(now)
+            if not await self._young.has_hidden():
+                await self._register_own()
 
     async def _send_own(self) -> None:
         part = self._process.part
@@ -406,6 +437,8 @@ class ConntrackSync(Component):
         arrived = figures.injected + figures.updated - before.injected - before.updated
         self._received += max(arrived, 0)
         self._receiving = arrived > BACKLOG
+        if figures.overruns > before.overruns:
+            self._hiding.on_overrun(now)
         was_silent = self._watch.there is False
         news = self._watch.on_figures(figures, now)
         if news is True:

@@ -163,7 +163,8 @@ class ConntrackdProcess:
         write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
 
     def _text(self, spec: StateSyncSpec, part: ExchangeRole) -> str:
-        return render(link_of(spec), self._paths, entry_limit(), part, self.left_out)
+        hides = bool(spec.copy_after)
+        return render(link_of(spec), self._paths, entry_limit(), part, self.left_out, hides=hides)
 
     async def _kill_stuck(self) -> None:
         """Kill a conntrackd that has not answered for too long; it would not end by itself."""

@@ -17,17 +17,21 @@ from msgspec.structs import replace
 
 from lvskeeper.core.fullnat import copy_delay
 from lvskeeper.core.fullnat.copy_delay import Sweeps
+from lvskeeper.core.fullnat.hiding import MAX_TIME_WAIT
 from lvskeeper.core.fullnat.timed_sets import ALIVE, CLOCK_TOLERANCE
 from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.conntrack.labels import MAX_BATCH, Label
+from lvskeeper.kernel.conntrack import client as ct
+from lvskeeper.kernel.conntrack.labels import MAX_BATCH, LabelledEntry, Labels
+from lvskeeper.kernel.conntrack.listeners import count_listeners
 from lvskeeper.kernel.network.forged_segments import signal_table
 from lvskeeper.kernel.nft.client import table_handle
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.kernel.nft.small_table import SmallTable
+from lvskeeper.kernel.system.sysctls import EVENTS, TIME_WAIT, read_number
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.typing_compat import override
@@ -48,10 +52,15 @@ SEARCH_INTERVAL: Final = 1.0
 class YoungConnections(Component):
     """Keeps the table of ``copy_after``, and sweeps its set."""
 
-    def __init__(self, director: Director, may_wait: Callable[[], bool]) -> None:
-        """*may_wait* says whether conntrackd sends, and this director expects to keep serving."""
+    def __init__(
+        self, director: Director, may_wait: Callable[[], bool], may_hide: Callable[[], bool]
+    ) -> None:
+        """*may_wait* says whether conntrackd sends, and this director expects to keep serving.
+
+        *may_hide* says whether conntrackd can do without the ends of short connections.
+        """
         super().__init__(director)
-        self._may_wait = may_wait
+        self._may_wait, self._may_hide = may_wait, may_hide
         self._table = SmallTable(copy_delay.TABLE, "note young connections for `copy_after`")
         self._sweeps: Sweeps | None = None
         self._sweeping = asyncio.Lock()
@@ -60,7 +69,7 @@ class YoungConnections(Component):
         self._is_suspended = False
         self._text = ""
         self._search_is_due = asyncio.Event()
-        self._has_missed = False
+        self._has_missed = self._reports_all = False
 
     @property
     def is_late(self) -> bool:
@@ -133,8 +142,19 @@ class YoungConnections(Component):
     def resume(self) -> None:
         """Let new connections wait again, because this director has become master."""
         self._moves_until = -inf
-        if self._sweeps:  # a copy without the label would count as young, and hide its end
-            self._search_is_due.set()
+
+    async def has_hidden(self) -> bool:
+        """Return whether conntrackd must not list the table. Raises :class:`OperatorError`.
+
+        It asks the kernel, because an earlier process or file may have hidden connections.
+        """
+        return await asyncio.to_thread(_has_hidden)
+
+    def report_all(self, *, is_late: bool) -> None:
+        """Have the kernel report each open connection; with *is_late*, some may have no copy."""
+        self._reports_all = True
+        self._has_missed |= is_late
+        self._search_is_due.set()
 
     def _note_miss(self) -> None:
         self._has_missed = True
@@ -169,7 +189,8 @@ class YoungConnections(Component):
                 return 0
             if sweeps.is_late(time.monotonic()):
                 self._note_miss()
-            count, has_lease = await asyncio.to_thread(_sweep, sweeps, waits=waits)
+            hides = waits and self._may_hide()
+            count, has_lease = await asyncio.to_thread(_sweep, sweeps, waits=waits, hides=hides)
         if waits and not has_lease and not await asyncio.to_thread(self._table.restore):
             raise OperatorError(
                 "`copy_after` has no effect: this machine cannot send a segment to 127.0.0.1",
@@ -184,10 +205,12 @@ class YoungConnections(Component):
         """Copy the connections whose elements have expired unread, or were lost with the table."""
         self._search_is_due.clear()
         cancelled = threading.Event()
+        reports_all, self._reports_all = self._reports_all, False
         try:
-            await asyncio.to_thread(_search, cancelled)
+            await asyncio.to_thread(_search, cancelled, reports_all=reports_all)
         except BaseException:
             cancelled.set()
+            self._reports_all |= reports_all
             self._search_is_due.set()
             raise
         self._has_missed &= self._search_is_due.is_set()
@@ -207,29 +230,56 @@ def _read(delay: float) -> tuple[dict[bytes, float], bool]:
     return ages, has_lease
 
 
-def _sweep(sweeps: Sweeps, *, waits: bool) -> tuple[int, bool]:
-    signal_table(copy_delay.RENEW_MARK if waits else copy_delay.REVOKE_MARK)
-    if not waits:
+def _can_hide() -> bool:
+    """Return whether only conntrackd listens, and the kernel has the settings that hiding needs."""
+    return (
+        count_listeners() == 1
+        and read_number(EVENTS.name) == EVENTS.wanted
+        and (read_number(TIME_WAIT) or 0) <= MAX_TIME_WAIT
+    )
+
+
+def _sweep(sweeps: Sweeps, *, waits: bool, hides: bool) -> tuple[int, bool]:
+    if waits:
+        signal_table(copy_delay.HIDE_MARK if hides and _can_hide() else copy_delay.RENEW_MARK)
+    else:
+        signal_table(copy_delay.REVOKE_MARK)
         time.sleep(CLOCK_TOLERANCE)  # until the lease has ended
     ages, has_lease = _read(sweeps.delay)
     min_age = sweeps.delay if waits else -inf
     waiting = sweeps.waiting(ages, time.monotonic())
     due = [key for key, age in waiting.items() if age >= min_age]
-    _copy(map(_flow, due))
+    _copy(LabelledEntry.of(_flow(key)) for key in due)
     sweeps.note(due, time.monotonic(), goes_on=has_lease or bool(ages))
     return len(due), has_lease
 
 
-def _search(cancelled: threading.Event) -> None:
-    with contextlib.closing(Label(copy_delay.COPIED)) as label:
-        _copy(filter(None, takewhile(lambda _: not cancelled.is_set(), label.search())))
+def _has_hidden() -> bool:
+    def is_hidden(entry: LabelledEntry) -> bool:
+        # A copy keeps the labels of its first report.
+        has_ended_here = ct.has_ended(entry.attributes) and not ct.is_injected(entry.attributes)
+        return copy_delay.may_end_unreported(entry.labels, has_ended_here=has_ended_here)
+
+    with contextlib.closing(Labels()) as labels:
+        return any(map(is_hidden, labels.entries(needs_label=True)))
 
 
-def _copy(flows: Iterable[Flow]) -> None:
-    rest = iter(flows)
-    with contextlib.closing(Label(copy_delay.COPIED)) as label:
+def _search(cancelled: threading.Event, *, reports_all: bool) -> None:
+    def is_wanted(entry: LabelledEntry) -> bool:
+        if copy_delay.is_uncopied(entry.labels):
+            return ct.is_open(entry.attributes)
+        return reports_all and not ct.has_ended(entry.attributes)
+
+    with contextlib.closing(Labels()) as labels:
+        entries = labels.entries(needs_label=not reports_all)
+        _copy(filter(is_wanted, takewhile(lambda _: not cancelled.is_set(), entries)))
+
+
+def _copy(entries: Iterable[LabelledEntry]) -> None:
+    rest = iter(entries)
+    with contextlib.closing(Labels()) as labels:
         while batch := list(islice(rest, MAX_BATCH)):
-            label.add(batch)
+            labels.replace(batch, copy_delay.SETTLED, copy_delay.COPIED)
             time.sleep(BATCH_INTERVAL)
 
 

@@ -20,6 +20,8 @@ from support.pair.sync_pair import (
     CLIENT,
     DOWNLOAD,
     ECHO,
+    FRONT,
+    GREETING,
     LOSS,
     PORTS,
     PROXIED,
@@ -35,6 +37,7 @@ from support.pair.sync_pair import (
 from support.waiting import LIMIT, until
 
 from lvskeeper.core.fullnat import conntrackd as pure
+from lvskeeper.core.fullnat import copy_delay, hiding
 from lvskeeper.core.fullnat.nft_parts import TABLE
 from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
@@ -84,9 +87,11 @@ class Side:
         self.events: list[Event] = []
         self._pair, self._side = pair, side
         director = director_for(self.events.append, self.folder)
-        young = YoungConnections(director, lambda: False)
+        self.young = YoungConnections(
+            director, lambda: self.keeper.sends, lambda: self.keeper.allows_hiding
+        )
         self.keeper = ConntrackSync(
-            director, IpvsSync(director), young, held=self._held, start=self._start
+            director, IpvsSync(director), self.young, held=self._held, start=self._start
         )
         self._wanted: StateSyncSpec | None = spec(side, **more)
         self._task = asyncio.create_task(self._poll_forever())
@@ -706,7 +711,7 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
 async def test_a_new_master_frees_the_ports_of_ended_connections(tmp_path, active, role_first):
     """A take-over can come while a restarted IPVS process still applies its configuration."""
     director = director_for([].append, tmp_path)
-    young = YoungConnections(director, lambda: False)
+    young = YoungConnections(director, lambda: False, lambda: False)
     keeper = ConntrackSync(director, IpvsSync(director), young, held=lambda: None)
     if role_first:
         keeper.follow_role(active=active)
@@ -761,3 +766,94 @@ def test_the_port_of_an_ended_connection_works_at_the_new_master(
             await again
 
     run(work())
+
+
+@contextlib.asynccontextmanager
+async def hiding_master(pair):
+    """Yield both sides when the kernel of the master ``a`` has one hidden connection."""
+
+    async def keep_sweeping():
+        while True:
+            await next(sides["a"].young.jobs()).work()
+            await sides["a"].keeper.poll()
+
+    pair.run("a", "sysctl -w net.netfilter.nf_conntrack_events=1")
+    async with both(pair, copy_after=30) as sides:
+        for name, side in sides.items():
+            side.keeper.follow_role(active=name == "a")
+        await sides["a"].young.after_table(DirectorSpec(state_sync=spec("a", copy_after=30)))
+        sweeping = asyncio.create_task(keep_sweeping())
+        lease = f"nft list set inet {copy_delay.TABLE} {copy_delay.HIDING}"
+        await until(lambda: "expires" in pair.run("a", lease))
+        with pair.inside(CLIENT):
+            short = socket.create_connection((VIP, GREETING))
+        with short:
+            short.shutdown(socket.SHUT_WR)
+            await until(lambda: pair.entries("a", ENDED) == 1)
+        sweeping.cancel()
+        yield sides
+
+
+@pytest.mark.parametrize("trouble", ["new peer", "new conntrackd", "overrun"])
+def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, monkeypatch, trouble):
+    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
+    monkeypatch.setattr(hiding, "RETRY_INTERVAL", 0.2)
+    monkeypatch.setattr(hiding, "OVERRUN_REPORT_DELAY", 0.2)
+    for name in ("NETLINK_BUFFER", "NETLINK_BUFFER_LIMIT"):
+        monkeypatch.setattr(pure, name, 100_000)
+
+    async def work():
+        async with serving(pair) as servers, hiding_master(pair) as sides:
+            master, process = sides["a"], sides["a"].process()
+            flows = [Datagrams(pair), Flow(pair, servers, ECHO + PROXIED, 0)]
+            if trouble == "new peer":
+                await sides["b"].stop()
+                await until(lambda: master.reported(events.StateSyncPeerLost))
+            else:
+                os.kill(process, signal.SIGSTOP)
+            if trouble == "overrun":
+                with pair.inside(CLIENT), socket.socket(type=socket.SOCK_DGRAM) as sender:
+                    for port in range(1000, 1600):
+                        sender.sendto(b"", (FRONT["a"], port))
+                pair.run("a", f"conntrack -D -d {FRONT['a']}")
+            for flow in flows:
+                await flow.open()
+            if trouble == "new peer":
+                sides["b"] = Side(pair, "b", copy_after=30)
+            else:
+                os.kill(process, signal.SIGCONT if trouble == "overrun" else signal.SIGKILL)
+
+            _, search = master.young.jobs()
+            await asyncio.wait_for(search.wait(), LIMIT)
+            assert master.keeper.allows_hiding is (trouble == "new peer")
+            await search.work()
+            await until(lambda: pair.known("b") == len(flows))
+            cache = pair.run("a", f"conntrackd -C {master.folder}/conntrackd.conf -i")
+            assert (cache.count(f"dst={VIP} "), pair.entries("b", ENDED)) == (len(flows), 0)
+            pair.serve_by("b")
+            assert [await flow.alive() for flow in flows] == [True, True]
+            if trouble == "new conntrackd":
+                pair.run("a", f"conntrack -D {ENDED}")
+                await until(lambda: master.keeper.allows_hiding)
+            for flow in flows:
+                await flow.close()
+
+    with pair.inside("a"):
+        run(work())
+
+
+def test_the_copy_of_an_ended_connection_does_not_count_as_hidden(pair):
+    async def work():
+        async with serving(pair) as servers, hiding_master(pair) as sides:
+            await (flow := Flow(pair, servers, ECHO, 0)).open()
+            assert await sides["a"].young.copy_all() == 1
+            await until(lambda: pair.known("b") == 1)
+            await flow.close()
+            await until(lambda: pair.entries("b", ENDED) == 1)
+        return sides["b"].young
+
+    pair.run("b", "nft -f -", data=copy_delay.render(30))
+    with pair.inside("a"):
+        young = asyncio.run(work())
+    with pair.inside("b"):
+        assert not asyncio.run(young.has_hidden())

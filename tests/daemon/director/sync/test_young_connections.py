@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import re
 import socket
 import tempfile
 import time
@@ -23,7 +24,7 @@ from support.pair.sync_pair import (
 )
 from support.waiting import until, wait_until
 
-from lvskeeper.core.fullnat.copy_delay import TABLE
+from lvskeeper.core.fullnat.copy_delay import HIDING, TABLE
 from lvskeeper.core.fullnat.timed_sets import MAX_ELEMENTS
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
@@ -39,15 +40,15 @@ pytestmark = pytest.mark.root
 SHORT, ENDLESS = 0.5, 30
 """Delays. No test lasts for the long one, so load cannot make a connection old."""
 MARK = 8
-EVERY_EVENT = 7
+EVERY_EVENT, ONLY_DESTROY = 7, 4
 
 
 class Site:
     """The director ``a`` with the component, and a listener to its connection tracking."""
 
     def __init__(self, pair):
-        self.pair, self.may_wait = pair, True
-        self.young = YoungConnections(director_for(print), lambda: self.may_wait)
+        self.pair, self.may_hide = pair, False
+        self.young = YoungConnections(director_for(print), lambda: True, lambda: self.may_hide)
         self.sweep, self.search = (job.work for job in self.young.jobs())
         self._listener = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
         self._listener.bind((0, EVERY_EVENT))
@@ -62,6 +63,17 @@ class Site:
     async def configure(self, delay):
         await self.young.after_table(DirectorSpec(state_sync=StateSyncSpec(copy_after=delay)))
         await self.sweep()
+
+    async def hide(self):
+        self.may_hide = True
+        self.pair.run("a", "sysctl -w net.netfilter.nf_conntrack_events=1")
+        await self.configure(ENDLESS)
+
+    async def connect_briefly(self, *where):
+        name, reader, writer = await self.connect(*where)
+        writer.write_eof()
+        await reader.read()
+        return name
 
     async def connect(self, vip=VIP, port=ECHO):
         """Return the client's port and streams, after the server has answered."""
@@ -135,15 +147,20 @@ def run():
 KINDS = [(vip, port) for vip in (VIP, VIP6) for port in (ECHO, ECHO + PROXIED)]
 
 
-def test_a_short_connection_reports_only_its_beginning_and_its_end(run):
+def add_rule(site, hook, rule):
+    chain = f"chain c {{ type filter hook {hook}; {rule}; }}"
+    site.pair.run("a", f"nft 'table inet other {{ {chain}; }}'")
+
+
+@pytest.mark.parametrize("other_rule", ["counter", "ct label set 3"])
+@pytest.mark.parametrize("reports", [["new", "destroy"], []])
+def test_a_short_connection_reports_at_most_its_beginning_and_its_end(run, reports, other_rule):
     async def work(site):
-        await site.configure(ENDLESS)
+        add_rule(site, "postrouting priority 0", other_rule)
+        await (site.configure(ENDLESS) if reports else site.hide())
         names = []
         for kind in KINDS:
-            name, reader, writer = await site.connect(*kind)
-            writer.write_eof()
-            await reader.read()
-            names.append(name)
+            names.append(await site.connect_briefly(*kind))
             name, _, writer = await site.connect(*kind)
             writer.get_extra_info("socket").setsockopt(
                 socket.SOL_SOCKET, socket.SO_LINGER, b"\1" + bytes(7)
@@ -154,8 +171,64 @@ def test_a_short_connection_reports_only_its_beginning_and_its_end(run):
             lambda: "expires" not in site.pair.run("a", f"nft list set inet {TABLE} young6")
         )
         assert await site.young.copy_all() == 0
+        assert await site.young.has_hidden() is (not reports)
+        site.young.report_all(is_late=False)
+        await site.search()
         site.pair.run("a", "conntrack -F")
-        assert [site.events(name) for name in names] == [["new", "destroy"]] * len(names)
+        assert [site.events(name) for name in names] == [reports] * len(names)
+
+    run(work)
+
+
+@pytest.mark.parametrize("obstacle", ["listener", "events=2", "tcp_timeout_time_wait=121"])
+def test_nothing_is_hidden_beside_another_listener_or_with_other_settings(run, obstacle):
+    async def work(site):
+        await site.hide()
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as other:
+            if obstacle == "listener":
+                other.bind((0, ONLY_DESTROY))
+            else:
+                site.pair.run("a", f"sysctl -w net.netfilter.nf_conntrack_{obstacle}")
+            await site.sweep()
+            lease = f"nft list set inet {TABLE} {HIDING}"
+            await until(lambda: "elements" not in site.pair.run("a", lease))
+            await site.sweep()
+            name = await site.connect_briefly()
+        site.pair.run("a", "conntrack -F")
+        assert site.events(name) == ["new", "destroy"]
+
+    run(work)
+
+
+def test_a_copied_connection_reports_its_removal_though_it_began_hidden(run):
+    async def work(site):
+        await site.hide()
+        idle, _, _ = await site.connect(VIP, GREETING)
+        closing, reader, writer = await site.connect()
+        assert await site.young.has_hidden()
+        assert await site.young.copy_all() == 2
+        writer.write_eof()
+        await reader.read()
+        await until(lambda: "ended" in site.events(closing))
+        assert not await site.young.has_hidden()
+        site.pair.run("a", "conntrack -F")
+        for name in (idle, closing):
+            assert (site.events(name)[0], site.events(name)[-1]) == ("open", "destroy")
+
+    run(work)
+
+
+def test_a_repeated_fin_does_not_end_a_connection(run):
+    async def work(site):
+        await site.hide()
+        name, _, writer = await site.connect()
+        add_rule(site, "postrouting priority 300", "tcp flags fin counter drop")
+        writer.write_eof()
+        await until(
+            lambda: not re.search("packets [01] ", site.pair.run("a", "nft list table inet other"))
+        )
+        assert await site.young.copy_all() == 1
+        assert "open" in site.events(name)
 
     run(work)
 
@@ -163,14 +236,15 @@ def test_a_short_connection_reports_only_its_beginning_and_its_end(run):
 @pytest.mark.parametrize(("vip", "port"), KINDS)
 def test_a_lasting_connection_is_reported_once_after_the_delay_and_so_is_its_end(run, vip, port):
     async def work(site):
-        marking = "type filter hook postrouting priority 0; ct mark set 0xffffffff;"
-        site.pair.run("a", f"nft 'table inet other {{ chain c {{ {marking} }}; }}'")
+        add_rule(site, "postrouting priority 0", "ct mark set 0xffffffff")
         await site.configure(SHORT)
         began = time.monotonic()
         name, reader, writer = await site.connect_waiting(vip, port)
         await site.sweep_until_copied(name)
         assert time.monotonic() - began > SHORT - 0.02
         await site.sweep()
+        writer.write(b"ping\n")
+        await reader.readline()
         assert site.events(name) == ["new", "open"]
         (entry,) = (entry for *event, entry in site.entries() if event == [name, "open"])
         assert entry[MARK] == b"\xff" * 4
@@ -269,16 +343,15 @@ def test_the_loss_of_an_instance_copies_the_young_connections_at_once(run):
     run(work)
 
 
-def test_a_new_master_labels_its_connections_and_is_not_late_meanwhile(run):
+def test_a_connection_that_began_without_the_lease_never_counts_as_young(run):
     async def work(site):
-        await site.configure(ENDLESS)
-        name, _, _ = await site.connect()
-        site.young.resume()
-        _, job = site.young.jobs()
-        await asyncio.wait_for(job.wait(), ENDLESS)
-        assert not site.young.is_late
-        await job.work()
-        assert site.events(name) == ["new", "open"]
+        add_rule(site, "postrouting priority 0", "ct label set 3")
+        name, reader, writer = await site.connect()
+        await site.hide()
+        writer.write(b"ping\n")
+        writer.write_eof()
+        await reader.read()
+        await until(lambda: "ended" in site.events(name))
 
     run(work)
 
@@ -327,8 +400,7 @@ def test_a_reload_without_the_keyword_copies_the_young_and_reports_their_ends(ru
 
 def test_a_firewall_that_drops_the_lease_is_named(run):
     async def work(site):
-        dropping = "type filter hook output priority 0; oif lo drop;"
-        site.pair.run("a", f"nft 'table inet other {{ chain c {{ {dropping} }}; }}'")
+        add_rule(site, "output priority 0", "oif lo drop")
         with pytest.raises(OperatorError, match=r"cannot send a segment to 127\.0\.0\.1"):
             await site.configure(ENDLESS)
         assert "open" in site.events((await site.connect())[0])
