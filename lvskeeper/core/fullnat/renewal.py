@@ -26,6 +26,8 @@ ADOPTION_INTERVAL: Final = 5.0
 """Seconds between these passes."""
 PRECISION: Final = 2.0
 """Seconds by which two readings of the same expiry time may differ."""
+UNACKNOWLEDGED_TIMEOUT: Final = 300
+"""Seconds. Conntrack's default while data is on its way; a copy from that moment keeps it."""
 
 _Key: TypeAlias = tuple[DestKey, DestKey]
 
@@ -52,6 +54,16 @@ class Plan(Struct, frozen=True):
     """Entries of IPVS whose connections have ended."""
     silent: list[OpenConnection] = field(default_factory=list)
     """Copies that IPVS would have ended by now."""
+
+
+def short_lived(sightings: Iterable[Sighting], timeout: float, now: float) -> list[OpenConnection]:
+    """Return the copies that conntrack would end before IPVS's *timeout*, if they stay silent."""
+    limit = now + min(timeout, UNACKNOWLEDGED_TIMEOUT)
+    return [
+        seen.connection
+        for seen in sightings
+        if seen.is_copy and seen.may_end and not seen.has_ended and seen.expires_at <= limit
+    ]
 
 
 @final

@@ -2,7 +2,14 @@
 
 import pytest
 
-from lvskeeper.core.fullnat.renewal import ADOPTING_PASSES, PASSES, Plan, Renewals, Sighting
+from lvskeeper.core.fullnat.renewal import (
+    ADOPTING_PASSES,
+    PASSES,
+    Plan,
+    Renewals,
+    Sighting,
+    short_lived,
+)
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import DestKey, Forward, Protocol
 
@@ -113,3 +120,11 @@ def test_a_pass_is_due_three_times_in_a_timeout_and_after_a_move():
     assert [renewals.is_due(TIMEOUT, now + later) for later in (299, 300)] == [False, True]
     director.change()
     assert renewals.is_due(TIMEOUT, now)
+
+
+def test_only_an_open_copy_from_the_middle_of_a_transfer_is_short_lived():
+    busy = Sighting(OPEN, is_copy=True, has_ended=False, expires_at=1299)
+    changes = {"is_copy": False, "has_ended": True, "may_end": False, "expires_at": 433_000}
+    others = [busy._replace(**{name: value}) for name, value in changes.items()]
+    assert short_lived([busy, *others], TIMEOUT, 1000) == [OPEN]
+    assert short_lived([busy], 60, 1000) == []

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Final, final
 
-from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting
+from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting, short_lived
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -45,6 +45,7 @@ class IpvsRenewal(Component):
         self._has_changed = self._has_left = False
         """What has happened to the role since the last pass began."""
         self._is_needed = self._has_failed = False
+        self._is_first_pass = False
         self._closed = threading.Event()
 
     def follow_role(self, role: SyncRole) -> None:
@@ -85,15 +86,18 @@ class IpvsRenewal(Component):
         if self._has_changed:
             self._renewals.follow_role(now, has_left=self._has_left, is_alone=self._role.alone)
             self._has_changed = self._has_left = False
+            self._is_first_pass = True
         known = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
         timeout = known.get(self._protocol, SCTP_TIMEOUT)
         if self._has_failed or self._renewals.is_due(timeout, now):
             self._has_failed = True
             await self._make_pass(self._director.spec, timeout, now)
-            self._has_failed = False
+            self._has_failed = self._is_first_pass = False
 
     async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
         renewals, serves, is_synced = self._renewals, self._serves, self._sync.brings_entries()
+        # Only `copy_after` copies connections in the middle of a transfer as a rule.
+        delays = self._protocol is Protocol.TCP and spec.state_sync and spec.state_sync.copy_after
 
         def plan() -> Plan:
             # After a boot IPVS has no entry that a connection could adopt.
@@ -103,6 +107,8 @@ class IpvsRenewal(Component):
                 found = _sightings(spec, self._protocol, only_copies=serves and not renewals.adopts)
             # A failed dump must not leave half a pass.
             found = list(takewhile(lambda _: not self._closed.is_set(), found))
+            if delays and serves and self._is_first_pass:
+                _prolong(short_lived(found, lifetime, time.monotonic()), int(lifetime))
             return renewals.plan(found, lifetime, now, serves=serves, is_synced=is_synced)
 
         made = await asyncio.to_thread(plan)
@@ -127,6 +133,12 @@ def _sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> 
                 expires_at = time.monotonic() + entry.timeout
                 may_end = services.names_port(connection)
                 yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at, may_end)
+
+
+def _prolong(connections: Iterable[OpenConnection], seconds: int) -> None:
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for connection in connections:
+            conntrack.prolong(connection.protocol, connection.client, connection.virtual, seconds)
 
 
 def _end(connections: Iterable[OpenConnection]) -> None:
