@@ -5,7 +5,6 @@ import itertools
 import socket
 import time
 from collections import Counter
-from functools import partial
 from math import inf
 
 from chaos.faults import FAULTS, MASTER, REPAIR
@@ -62,6 +61,7 @@ class Trials:
         self._site = site
         self._ports = itertools.count(20_000)
         self._wait_for_calm()
+        self._wait_until_none(self._hooks_on_the_master)
         self._fresh = {each.is_master(): kernel_state(each.host) for each in site.directors}
 
     def run(self, trial):
@@ -189,6 +189,10 @@ class Trials:
             sync = snapshot.director and snapshot.director.state_sync
             if not (sync and sync.keeps):
                 yield director.name, sync
+
+    def _hooks_on_the_master(self):
+        state = kernel_state(self._site.director(master=True).host)
+        yield from (line for line in state if "chain hold {" in line)
 
     def _differences(self):
         for director in self._site.directors:

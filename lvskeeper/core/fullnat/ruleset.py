@@ -25,6 +25,7 @@ from lvskeeper.core.fullnat.nft_parts import (
     CONTAINERS,
     FAMILY,
     PLAIN,
+    SWITCH,
     TABLE,
     Chain,
     Container,
@@ -38,7 +39,7 @@ from lvskeeper.core.fullnat.pools import LAST_PORT, Pool
 from lvskeeper.core.fullnat.shared_machine import SharedMachine
 from lvskeeper.core.fullnat.synproxy import Cookies
 from lvskeeper.core.fullnat.table_content import DIGEST_PREFIX, Content, slot_of
-from lvskeeper.core.fullnat.takeover_hold import Hold
+from lvskeeper.core.fullnat.takeover_hold import HELD, Hold
 from lvskeeper.core.fullnat.toa import FORK, USUAL
 from lvskeeper.core.ipvs.types import Family, ServiceKey
 from lvskeeper.kernel_names import numbered
@@ -254,8 +255,8 @@ def serving_changes(old: Cookies, new: Cookies) -> str:
     return _turn(dict(old.elements_of(moved)), dict(new.elements_of(moved)))
 
 
-def flood_changes(old: Cookies, new: Cookies) -> str:
-    """Return the transaction between two values that differ only in ``in_flood``."""
+def chain_changes(old: Cookies | Hold, new: Cookies | Hold) -> str:
+    """Return the transaction between two values that differ in ``in_flood`` or ``is_hooked``."""
     before, after = old.chains(), new.chains()
     gone = [chain.name for chain in reversed(before) if chain not in after]
     text = "".join(
@@ -292,6 +293,8 @@ def adopting(wanted: Ruleset, found: Content | None) -> Ruleset:
     Existing hooks of SYN cookies stay, with or without services: connections that began with a
     cookie may still be open, and without the hooks their timestamps are no longer translated.
     """
+    if found is not None and HELD in found.chains and SWITCH not in found.chains:
+        wanted = replace(wanted, hold=replace(wanted.hold, is_hooked=False))
     if found is None or not found.hooked:
         return wanted
     in_flood = RAW_CHAIN in found.chains
@@ -370,6 +373,8 @@ def _structure(ruleset: Ruleset) -> list[str]:
 
 
 def _digest(ruleset: Ruleset) -> str:
+    if not ruleset.hold.is_hooked:
+        ruleset = replace(ruleset, hold=replace(ruleset.hold, is_hooked=True))
     calm = replace(ruleset.cookies, in_flood=False)
     structure = _structure(replace(ruleset, cookies=calm) if ruleset.cookies.in_flood else ruleset)
     return hashlib.sha256("\n".join(structure).encode()).hexdigest()

@@ -5,9 +5,9 @@ But the peer's latest messages may still be on their way. Without an entry the k
 with RST, which ends the connection. If the packet is dropped instead, the sender repeats it, and
 then it finds its entry.
 
-The rules always exist, and match no packet of an open connection. They act while the set ``hold``
-contains the packet's family. The kernel removes that element when its timeout expires, even if
-lvskeeper has died.
+The rules exist beforehand, and match no packet of an open connection. They act while the set
+``hold`` contains the packet's family. The kernel removes that element when its timeout expires,
+even if lvskeeper has died.
 """
 
 from typing import Final, final
@@ -60,6 +60,8 @@ class Hold(Struct, frozen=True):
     The IPVS process frees these ports just after a take-over. Until then, the kernel's SYN proxy
     would take the server's answer, for any service, and the client would need several attempts.
     """
+    is_hooked: bool = True
+    """Whether packets pass the rules. A master of all instances has nothing to take over."""
 
     @property
     def used(self) -> bool:
@@ -80,7 +82,8 @@ class Hold(Struct, frozen=True):
         """Return the chains that drop packets, and the chains with the hooks."""
         replies = (_DROPPING_REPLIES, _FORWARD) if self.servers else ()
         ports = (_DROPPING_SYNS, _OLD_PORTS) if self.has_cookies else ()
-        return (_DROPPING, _INPUT, *replies, *ports) if self.used else ()
+        chains = (_DROPPING, _INPUT, *replies, *ports) if self.used else ()
+        return tuple(chain for chain in chains if self.is_hooked or not chain.hook)
 
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the sets of addresses."""

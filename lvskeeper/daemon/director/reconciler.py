@@ -38,6 +38,7 @@ from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.programs.vip_checks import VipChecks
 from lvskeeper.daemon.director.redispatch.handshakes import Handshakes
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
+from lvskeeper.daemon.director.rules.hold_hooks import HoldHooks
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.rules.server_tcp_options import ServerTcpOptions
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
@@ -156,6 +157,7 @@ class Reconciler:
         self.state_sync = ConntrackSync(
             self, self._ipvs_sync, self.young, held=self.nft_ruleset.held, spare_dir=state_dir
         )
+        self._hold_hooks = HoldHooks(self, self.nft_ruleset)
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -172,6 +174,7 @@ class Reconciler:
             *self._renewals,
             self.state_sync,
             self.young,
+            self._hold_hooks,
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
 
@@ -457,6 +460,7 @@ class Reconciler:
         if role.has_lost(self._ipvs_sync.role):
             self.young.follow_loss()
         self._ipvs_sync.role = role
+        self._hold_hooks.follow_role(role)
         for renewal in self._renewals:
             renewal.follow_role(role)
         self.state_sync.follow_role(active=role.master, others=role.others)

@@ -19,6 +19,7 @@ from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import VIP4, VIP6
 from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair, wait_until
+from lvskeeper.observe.events.fullnat import RulesetRepaired
 from lvskeeper.observe.views.director import StateSyncView
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
@@ -34,6 +35,7 @@ SHORT: Final = 12
 ENDED_TIMEOUT: Final = 180
 """Seconds; IPVS keeps an ended connection for 120."""
 LEASE: Final = "list set inet lvskeeper_young alive"
+HIDING: Final = "list set inet lvskeeper_young hiding"
 OPEN: Final = ("--state", "ESTABLISHED")
 SILENCE: Final = (
     "table inet silence { chain out { type filter hook output priority 0; udp dport 3780 drop; }; }"
@@ -103,6 +105,34 @@ def test_a_handover_copies_the_connections_that_are_too_young(site: SyncedPair) 
         hand_over(site)
         assert clients.survivors() == dict.fromkeys(kinds, 3)
     copy_after(site, 0)
+
+
+def has_hold(site: SyncedPair, number: int) -> bool:
+    return "chain hold {" in site.run(number, "nft", "list chains")
+
+
+def test_only_a_settled_master_does_without_the_hold_and_no_move_shortens_a_timeout(site) -> None:
+    def timeout_at(number):
+        words = site.run(number, "conntrack", "-L", *entry).split()
+        return int(words[2]) if words else 0
+
+    active, mark = site.active, time.monotonic()
+    copy_after(site, 1)
+    wait_until(lambda: not has_hold(site, active), "the master removes the hooks")
+    wait_until(lambda: "expires" in site.run(active, "nft", HIDING), "it hides connections")
+    assert has_hold(site, 3 - active)
+    with connect_in(site.pair.lab.client, VIP4, 80, TIMEOUT) as connection:
+        entry = ("-p", "tcp", "-d", VIP4, "--sport", str(connection.getsockname()[1]), *OPEN)
+        site.run(active, "conntrack", "-U", *entry, "--timeout", "300")  # as data on its way does
+        wait_until(lambda: 0 < timeout_at(3 - active) <= 300, "the peer has that timeout")
+        hand_over(site)
+        wait_until(lambda: has_hold(site, active), "the former master adds the hooks")
+        wait_until(lambda: 300 < timeout_at(3 - active) <= 900, "the copy has the timeout of IPVS")
+    wait_until(lambda: not has_hold(site, 3 - active), "the new master removes the hooks")
+    copy_after(site, 0)
+    wait_until(lambda: has_hold(site, 3 - active), "they return without the keyword")
+    for daemon in site.pair.daemons.values():
+        assert RulesetRepaired.NAME not in {event.name for event in daemon.events(since=mark)}
 
 
 @pytest.mark.long

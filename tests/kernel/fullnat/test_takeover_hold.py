@@ -1,6 +1,7 @@
 """Packets without a connection, in the seconds after a take-over and otherwise."""
 
 import asyncio
+import contextlib
 import json
 import socket
 import time
@@ -10,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 import pytest
+from msgspec.structs import replace
 from support.ipvs.entries import key
 from support.networks.fullnat_net import (
     CLIENT,
@@ -36,7 +38,14 @@ from support.waiting import wait_until
 
 from lvskeeper.core.fullnat.nft_parts import TABLE
 from lvskeeper.core.fullnat.pools import Pool
-from lvskeeper.core.fullnat.ruleset import Ruleset, Source, expected_content, render
+from lvskeeper.core.fullnat.ruleset import (
+    Ruleset,
+    Source,
+    adopting,
+    chain_changes,
+    expected_content,
+    render,
+)
 from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.core.fullnat.table_content import differences
 from lvskeeper.core.fullnat.takeover_hold import Hold
@@ -261,6 +270,19 @@ def test_a_hold_is_no_change_of_the_table(site: Site) -> None:
             f"tcp {VIP4}:0 is missing in the hold of a take-over",
         )
         nft.close()
+
+
+def test_the_hooks_go_and_return_without_a_new_table_and_are_adopted_as_they_are() -> None:
+    hooked = replace(RULESET, hold=replace(RULESET.hold, has_cookies=True))
+    unhooked = replace(hooked, hold=replace(hooked.hold, is_hooked=False))
+    with empty_namespace(), contextlib.closing(Nft()) as nft:
+        asyncio.run(nft.apply(render(hooked)))
+        for old, new in ((hooked, unhooked), (unhooked, hooked)):
+            asyncio.run(nft.apply(chain_changes(old.hold, new.hold)))
+            found = asyncio.run(nft.read())
+            assert ("hold" in found.chains) is new.hold.is_hooked
+            assert differences(expected_content(new), found) == ()
+            assert adopting(hooked, found).hold == new.hold
 
 
 def test_without_a_table_there_is_no_hold() -> None:

@@ -16,8 +16,8 @@ from lvskeeper.core.fullnat.ruleset import (
     KEEP,
     Ruleset,
     adopting,
+    chain_changes,
     changes,
-    flood_changes,
     render,
     serving_changes,
 )
@@ -121,7 +121,7 @@ class NftRuleset:
         if in_flood is old.in_flood or nft.generation() != self._known_generation:
             return
         new = replace(old, in_flood=in_flood)
-        if text := await asyncio.to_thread(flood_changes, old, new):
+        if text := await asyncio.to_thread(chain_changes, old, new):
             self._known_generation = await nft.apply(text)
         self._current = replace(self._current, cookies=new)
 
@@ -217,6 +217,20 @@ class NftRuleset:
             if servers is not None and clients is not None:
                 return servers, clients
         return None
+
+    async def hook_hold(self, *, is_hooked: bool) -> None:
+        """Add or remove the chains that lead packets to the hold. Raises :class:`OperatorError`."""
+        async with self._lock:
+            old = self._current.hold
+            if self._nft is None or old.is_hooked is is_hooked:
+                return
+            new = replace(old, is_hooked=is_hooked)
+            if text := chain_changes(old, new):
+                is_known = self._nft.generation() == self._known_generation
+                generation = await self._nft.apply(text)
+                if is_known:
+                    self._known_generation = generation
+            self._current = replace(self._current, hold=new)
 
     async def check_drift(self) -> None:
         """Repair and report changes of the ruleset by other programs.
@@ -390,7 +404,9 @@ class NftRuleset:
             strip=self._strip,
             in_flood=self._current.cookies.in_flood,
         )
-        return replace(wanted, cookies=cookies, strips_toa=wanted.strips_toa and self._strip)
+        hold = replace(wanted.hold, is_hooked=self._current.hold.is_hooked)
+        strips_toa = wanted.strips_toa and self._strip
+        return replace(wanted, cookies=cookies, hold=hold, strips_toa=strips_toa)
 
     async def _become(self, nft: Nft, requested: Ruleset) -> None:
         """Change the table to *requested*: edit it if its content is known, else replace it."""
