@@ -6,8 +6,10 @@ clients is subtracted. keepalived has no FULLNAT, so its row is conntrackd with 
 configuration, beside daemons without ``state_sync``.
 """
 
+import contextlib
 import os
 import re
+import socket
 import sys
 import tempfile
 import time
@@ -27,6 +29,7 @@ from lvskeeper.core.fullnat.renewal import PASSES
 from lvskeeper.core.ipvs.types import DestKey, Family, Protocol
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, ends_of
 from lvskeeper.kernel.conntrack.own_entries import tuple_of
+from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER
 from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.pair import PRIORITIES, VIP4
@@ -40,15 +43,16 @@ from lvskeeper.lab.vm.runner import run_where_ipvs_is
 from lvskeeper.lab.warm_server import serving
 from lvskeeper.units import parse_address
 
-LOAD_SECONDS: Final = 10
-WATCHED: Final = 145
-"""Seconds. IPVS keeps an ended connection for 120, and its timer may be late."""
-SETTLING: Final = 10
+LOAD_SECONDS: Final = 20
+WATCHED: Final = IPVS_TIMEOUTS[0] / PASSES
+"""Seconds. The times with and without clients must have one pass of the renewal each."""
+SETTLING: Final = 20
 MAX_RATIO: Final = 0.2
 MANY, MAX_SHARE = 100_000, 0.05
 HOST_TIME: Final = "BENCH_HOST_TIME"
 PORT: Final = 8090
 NONE, USUAL, AT_ONCE, DELAYED = "no sync", "conntrackd as usual", "state_sync", "copy_after 1"
+LISTENED: Final = f"{DELAYED}, a listener"
 SERVICE: Final = f"""
 local_address_group lips {{\n{local_addresses()[0][0]}-13\n}}
 virtual_server {VIP4} 80 {{
@@ -82,6 +86,13 @@ def start(site: SyncedPair, mode: str, more: str = "") -> None:
     time.sleep(SETTLING)
 
 
+def listen() -> socket.socket:
+    """Return a listener to connection tracking that reads nothing, and so costs nothing itself."""
+    listener = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
+    listener.bind((0, 0b111))
+    return listener
+
+
 def cost(mode: str) -> float:
     """Return the CPU seconds of a thousand connections."""
     said = ""
@@ -91,10 +102,17 @@ def cost(mode: str) -> float:
         words = ["wrk", "-t1", f"-c{CONNECTIONS}", f"-d{LOAD_SECONDS}s", "-H", "Connection: close"]
         said = site.pair.lab.client.run([*words, f"http://{VIP4}/"], timeout=WAIT_TIMEOUT).stdout
 
-    with tempfile.TemporaryDirectory() as name, SyncedPair(Path(name), pace=WATCHED) as site:
+    with (
+        tempfile.TemporaryDirectory() as name,
+        SyncedPair(Path(name), pace=WATCHED) as site,
+        contextlib.ExitStack() as listeners,
+    ):
         site.pair.wire.__exit__()  # it would read every packet
         nginx_server(site.pair.lab.servers[0], "rs1", PORT, Path(name, "nginx"))
-        start(site, mode)
+        start(site, DELAYED if mode == LISTENED else mode)
+        if mode == LISTENED:
+            master = site.pair.lab.directors[site.pair.holders(VIP4)[0] - 1]
+            listeners.enter_context(inside(master.name, listen))
         quiet, loaded = busy(lambda: None), busy(load)
         done = re.search(r"(\d+) requests in", said)
         if done is None or "Socket errors" in said or site.in_ipvs(site.pair.holders(VIP4)[0]):
@@ -113,7 +131,8 @@ def many_open(slowness: float) -> None:
     with tempfile.TemporaryDirectory() as name, SyncedPair(Path(name), pace=WATCHED) as site:
         site.pair.wire.__exit__()  # it would read every packet
         Path("/proc/sys/net/netfilter/nf_conntrack_max").write_text(str(4 * MANY))
-        start(site, DELAYED, f"global_defs {{\nlvs_sync_daemon {SYNC} web4\n}}\n")
+        settings = f"lvs_sync_daemon {SYNC} web4\nlvs_manage_sysctls no"
+        start(site, DELAYED, f"global_defs {{\n{settings}\n}}\n")
         (active,) = site.pair.holders(VIP4)
         # Without events, conntrackd does not learn of them. Its refreshes would fill this slow VM.
         for number, space in enumerate(site.pair.lab.directors, 1):
@@ -174,22 +193,22 @@ def compare() -> None:
     """Print what each way adds, beside the director's share of a connection without it."""
     share = forwarding_share()
     plain = cost(NONE)
-    for mode, limit in ((DELAYED, MAX_RATIO), (AT_ONCE, None), (USUAL, None)):
+    for mode, limit in ((DELAYED, MAX_RATIO), (LISTENED, None), (AT_ONCE, None), (USUAL, None)):
         show(Row(f"new: {mode} adds", cost(mode) - plain, "the director's share", share, limit))
 
 
-def in_a_vm(parts: Sequence[str]) -> int:
+def in_a_vm(part: str) -> int:
     variables = f"PYTHONPATH={TESTS}", f"{HOST_TIME}={reference_time()}"
-    command = ["env", *variables, sys.executable, "-u", "-m", "bench.sync_cost", *parts]
+    command = ["env", *variables, sys.executable, "-u", "-m", "bench.sync_cost", part]
     with tempfile.TemporaryDirectory() as folder:
         root_image.write(image := Path(folder, "root.img"))
-        return run_where_ipvs_is(command, Machine(root_image=image, timeout=3600))
+        return run_where_ipvs_is(command, Machine(root_image=image, timeout=7200))
 
 
 def main(parts: Sequence[str] = ("short", "many")) -> int:
     """Run the *parts* in a VM, or here if this is one; return 1 if a figure misses its limit."""
     if not inside_vm():
-        return in_a_vm(parts)
+        return max(map(in_a_vm, parts))
     with serving():
         if "short" in parts:
             compare()
