@@ -5,6 +5,7 @@ import itertools
 import socket
 import time
 from collections import Counter
+from functools import partial
 from math import inf
 
 from chaos.faults import FAULTS, MASTER, REPAIR
