@@ -40,22 +40,23 @@ SETTLED: Final = 125
 _VISIBLE: Final = 124
 """It began without the second lease, so it reports its beginning and its end."""
 _CLIENT_CLOSED, _SERVER_CLOSED = 123, 122
+_NOTED: Final = 121
+"""It is in the set, but its next packet may be the last one of a SYN proxy's handshake."""
 
 SWEEPS: Final = 2
 """Readings of the set within one delay."""
 LIFETIME: Final = 4
 """Delays for which an element stays, because a reading can be late or miss an element."""
 
-_NEW, _RELATED, _DESTROY, _HELPER, _LABEL = 1 << 0, 1 << 1, 1 << 2, 1 << 6, 1 << 10
-"""Events, from ``nf_conntrack_common.h``."""
-_REPORT: Final = "ct event set jhash meta l4proto mod 1 seed 0x0 offset"
-"""Takes a constant. nft would list a plain one with names that it cannot load again."""
-_REPORT_END: Final = f"{_REPORT} {_DESTROY | _HELPER}"
-"""No packet of an open connection causes ``_HELPER``, but each change over netlink does."""
-_REPORT_BOTH_ENDS: Final = f"{_REPORT} {_NEW | _RELATED | _DESTROY | _HELPER}"
+# A change over netlink causes all events, so each mask has an event that the next packets do not
+# cause. nft cannot load a saved ruleset that names `helper` or `mark`.
+_REPORT_END: Final = "ct event set destroy,seqadj"
+_REPORT_BOTH_ENDS: Final = "ct event set new,related,destroy,seqadj"
+_REPORT_END_AFTER_HANDSHAKE: Final = "ct event set destroy,reply"
+"""A SYN proxy causes ``reply`` with its ACK to the server, and ``seqadj`` with the next packet."""
 _REPORT_NOTHING: Final = "ct event set 0"
-_REPORT_ALL: Final = f"{_REPORT} {0xFFFF & ~_LABEL}"
-"""The next data would report the new label, with the short timeout of unacknowledged data."""
+_REPORT_ALL: Final = "ct event set new,related,destroy,reply,assured,protoinfo,seqadj"
+"""Without ``label``: the next data would report it, with the timeout of unacknowledged data."""
 _COPY: Final = f"ct label set {COPIED} ct label set {SETTLED} {_REPORT_ALL}"
 _HOOK: Final = "postrouting priority 200"
 """Both directions pass it, and the kernel reports a packet's events after it."""
@@ -89,7 +90,7 @@ def may_end_unreported(labels: int, *, has_ended_here: bool) -> bool:
         return False
     if _has(labels, COPIED):  # perhaps after its last packet
         return has_ended_here and not _has(labels, SETTLED)
-    return _has(labels, SETTLED)
+    return _has(labels, SETTLED) or _has(labels, _NOTED)
 
 
 def _has(labels: int, bit: int) -> bool:
@@ -114,6 +115,7 @@ def _lines(delay: float) -> Iterator[str]:
         updates.append(f"meta l4proto tcp update @{SETS[size]} {{ {key}")
 
     yield from chain_lines("copy", [_COPY])
+    yield from chain_lines("settle", [f"ct label set {SETTLED} {_REPORT_END_AFTER_HANDSHAKE}"])
     yield from _lease_lines()
     yield from _opening_lines(updates)
     yield from _closing_lines(updates)
@@ -163,15 +165,14 @@ def _opening_lines(updates: Iterable[str]) -> Iterator[str]:
         f"ct label {SETTLED} goto copy",  # a new connection continues the entry of an old one
     )
     yield from chain_lines("opening", opening)
-    waits = [
-        f"ct status assured meta l4proto @{ALIVE} {add} }} ct label set {SETTLED} accept"
-        for add in updates
-    ]
+    notes = [f"ct status assured meta l4proto @{ALIVE} {add} }}" for add in updates]
     unsettled = (
-        f"ct label == {DELAYED} {waits[0]}",
+        # The packets of a SYN proxy have the ID 0.
+        f"ct label == {DELAYED} ip id != 0 {notes[0]} ct label set {SETTLED} accept",
         f"ct label & {DELAYED} != {DELAYED} accept",
         f"ct label {COPIED} goto copy",
-        *waits,
+        f"ct label {_NOTED} goto settle",
+        *(f"{note} ct label set {_NOTED} accept" for note in notes),
         "ct status assured goto copy",
     )
     yield from chain_lines("unsettled", unsettled)
@@ -180,7 +181,11 @@ def _opening_lines(updates: Iterable[str]) -> Iterator[str]:
 def _closing_lines(updates: Iterable[str]) -> Iterator[str]:
     leaves = [f"{add} {ENDED} }} accept" for add in updates]
     yield from chain_lines("hide", (f"{_REPORT_NOTHING} {leave}" for leave in leaves))
-    yield from chain_lines("ended", (f"ct label & {_VISIBLE} != {_VISIBLE} goto hide", *leaves))
+    ended = (
+        f"ct label {COPIED} goto copy",  # a saved ruleset has lost the `==` of the shortcuts
+        f"ct label & {_VISIBLE} != {_VISIBLE} goto hide",
+    )
+    yield from chain_lines("ended", (*ended, *leaves))
     first_close = (  # one side may close long before the other, and repeat its FIN
         f"{_FLAGS} & {_RST} != 0 goto ended",
         f"ct direction original ct label set {_CLIENT_CLOSED} accept",
@@ -191,6 +196,7 @@ def _closing_lines(updates: Iterable[str]) -> Iterator[str]:
         f"ct label {COPIED} goto copy",
         f"ct label {_SERVER_CLOSED} ct direction original goto ended",
         f"ct label {_CLIENT_CLOSED} ct direction reply goto ended",
+        f"ct label {_NOTED} jump settle",
         f"ct label {SETTLED} goto first_close",
         f"{_FLAGS} & {_RST} == 0 ct status seen-reply goto copy",  # the handshake's ACK was lost
     )

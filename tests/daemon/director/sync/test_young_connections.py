@@ -218,6 +218,24 @@ def test_a_copied_connection_reports_its_removal_though_it_began_hidden(run):
     run(work)
 
 
+@pytest.mark.parametrize(("vip", "port"), KINDS)
+def test_a_connection_that_is_silent_after_its_handshake_is_copied(run, vip, port):
+    async def work(site):
+        await site.hide()
+        with site.pair.inside(CLIENT):
+            silent = socket.create_connection((vip, port))
+        with silent:
+            name = (vip, silent.getsockname()[1], port)
+            await until(
+                lambda: f" {name[1]} " in site.pair.run("a", f"nft list table inet {TABLE}")
+            )
+            assert site.events(name) == []
+            assert await site.young.copy_all() == 1
+            assert site.events(name) == ["open"]
+
+    run(work)
+
+
 def test_a_repeated_fin_does_not_end_a_connection(run):
     async def work(site):
         await site.hide()
