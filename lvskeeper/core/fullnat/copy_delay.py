@@ -5,7 +5,7 @@ ends. The daemon reads that set, and adds a label to each connection that has st
 over netlink reports the whole entry, so conntrackd copies it.
 
 - A connection that may have a copy reports its end: conntrackd would keep it for ever otherwise.
-- Under a second lease, a short connection is hidden: it reports nothing at all, which saves half
+- Under a second lease, a short connection is hidden: it reports nothing at all, which saves most
   of the cost. :mod:`lvskeeper.core.fullnat.hiding` decides when that is safe.
 - A connection enters the set with the last packet of its handshake, so a SYN flood does not.
 - If the set is full, or the daemon does not renew its lease, new connections are copied at once.

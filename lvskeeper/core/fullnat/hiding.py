@@ -2,8 +2,8 @@
 
 The entry of a hidden connection stays for two minutes, and the kernel does not report its removal.
 So conntrackd must not list the kernel's table meanwhile: it would keep that entry for ever, and
-each refresh would replace the peer's copy of a later connection from the same port. In place of a
-listing, the daemon has the kernel report all other entries.
+each refresh would replace the peer's copy of a later connection from the same port. A listing waits
+until these entries are gone; where it is urgent, the daemon has the kernel report all others.
 """
 
 from math import inf
@@ -45,7 +45,7 @@ class Hiding:
         return is_due
 
     def postpone_listing(self, now: float) -> None:
-        """Note that a listing must follow, for entries that are too old for events or labels."""
+        """Note that a listing must follow; only it finds entries without events or labels."""
         self._retry_at = now + RETRY_INTERVAL
 
     def is_listing_due(self, now: float) -> bool:

@@ -155,7 +155,12 @@ class Reconciler:
         self._renewals = [IpvsRenewal(self, self._ipvs_sync, protocol) for protocol in Protocol]
         self.young = YoungConnections(self, self._may_delay_copies, self._may_hide_connections)
         self.state_sync = ConntrackSync(
-            self, self._ipvs_sync, self.young, held=self.nft_ruleset.held, spare_dir=state_dir
+            self,
+            self._ipvs_sync,
+            self.young,
+            held=self.nft_ruleset.held,
+            awaits_renewal=lambda: any(renewal.is_behind_role for renewal in self._renewals),
+            spare_dir=state_dir,
         )
         self._hold_hooks = HoldHooks(self, self.nft_ruleset)
         self.components: Final[tuple[Component, ...]] = (
@@ -168,7 +173,7 @@ class Reconciler:
             self._client_resets,
             handshakes,
             agents,
-            LipUsageMonitor(self),
+            LipUsageMonitor(self, lambda: self.state_sync.is_backup),
             self.handover,
             self._ipvs_sync,
             *self._renewals,

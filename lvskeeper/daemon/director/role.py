@@ -248,7 +248,7 @@ class DirectorRole:
         sync = reconciler.state_sync.view(now)
         if sync is None or sync.keeps:
             return Readiness(served)
-        doubts = "; ".join(sync.doubts) or "it has not reached its peer yet"
+        doubts = "; ".join(sync.doubts) or "it has not caught up with its peer yet"
         return Readiness(served, f"state_sync would not keep the connections: {doubts}")
 
     async def _describe(self, now: float) -> IpvsProcessView:

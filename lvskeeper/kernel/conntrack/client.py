@@ -247,6 +247,25 @@ class ConntrackClient:
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
+    def forget_ended(self) -> Iterator[None]:
+        """Delete the ended TCP connections of FULLNAT; it yields as :meth:`mark_ended` does."""
+        only = b"".join(
+            attribute(kind, SOURCE_NAT.to_bytes(4)) for kind in (ENTRY_STATUS, STATUS_MASK)
+        )
+        try:
+            for family in Family:
+                sequence, ended = self._channel.sequence(), []
+                message = request(CT_GET, NLM_F_DUMP, sequence, family, only)
+                for found in self._entries(message, sequence):
+                    if has_ended(found) and _read_translated(found, family, Protocol.TCP):
+                        ended.append(identity_of(found))
+                    yield
+                for identity in ended:
+                    self._change(CT_DELETE, identity, family)
+                    yield
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            refuse("connections", error)
+
     def translated(self, protocol: Protocol, *, only_copies: bool) -> Iterator[Translated]:
         """Yield the translated entries, except unfinished handshakes. It walks the whole table."""
         number = attribute(TUPLE_PROTOCOL | NESTED, attribute(PROTOCOL_NUMBER, bytes((protocol,))))

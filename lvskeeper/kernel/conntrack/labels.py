@@ -14,7 +14,7 @@ from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.netlink import ATTRIBUTE, NLM_F_ACK, NLM_F_DUMP, CodecError, attribute, messages
 
 MAX_BATCH: Final = 100
-"""Entries of one :meth:`Labels.replace`; the socket must have room for as many errors."""
+"""Entries of one :meth:`Labels.change`; the socket must have room for as many errors."""
 
 _LABELS, _LABELS_MASK = 22, 23
 _BITS, _WORD = 128, 8 * calcsize("L")
@@ -56,10 +56,9 @@ class Labels:
         """Close the socket."""
         self._channel.close()
 
-    def replace(self, entries: Sequence[LabelledEntry], old: int, new: int) -> None:
-        """Clear the bit *old* and set *new*, in one to :data:`MAX_BATCH` *entries*."""
-        change = attribute(_LABELS, _packed(1 << new))
-        change += attribute(_LABELS_MASK, _packed(1 << new | 1 << old))
+    def change(self, entries: Sequence[LabelledEntry], labels: int, mask: int) -> None:
+        """Set the bits of *mask* to *labels*, in one to :data:`MAX_BATCH` *entries*."""
+        change = attribute(_LABELS, _packed(labels)) + attribute(_LABELS_MASK, _packed(mask))
         requests, sequence = [], 0
         for count, entry in enumerate(entries, 1):
             flags, sequence = NLM_F_ACK if count == len(entries) else 0, self._channel.sequence()

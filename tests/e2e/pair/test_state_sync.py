@@ -4,6 +4,7 @@ VIPs and LIPs move together. Both daemons serve the whole module, and the last t
 away from them: what survived before is cut then.
 """
 
+import re
 import threading
 import time
 from collections.abc import Iterator
@@ -133,6 +134,28 @@ def test_only_a_settled_master_does_without_the_hold_and_no_move_shortens_a_time
     wait_until(lambda: has_hold(site, 3 - active), "they return without the keyword")
     for daemon in site.pair.daemons.values():
         assert RulesetRepaired.NAME not in {event.name for event in daemon.events(since=mark)}
+
+
+def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: SyncedPair) -> None:
+    def replies(number):
+        listing = site.run(number, "conntrack", "-L", "-p", "tcp", "-d", VIP4, *OPEN)
+        return set(re.findall(r"dport=80 src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)", listing))
+
+    backup = 3 - site.active
+    site.stop(backup)
+    with site.open_connections(("idle",), 3, fresh_ports=True) as clients:
+        wanted = replies(3 - backup) - replies(backup)
+        for server, lip, server_port, port in wanted:
+            leftover = (
+                f"conntrack -I -p tcp -s 192.0.2.99 -d {VIP4} --sport {port} --dport 80 -t 120 "
+                f"--state TIME_WAIT --dst-nat {server}:{server_port} --src-nat {lip}:{port}"
+            )
+            site.run(backup, *leftover.split())
+        site.pair.restart_director(backup)
+        wait_until(lambda: wanted <= replies(backup), "the copies have the master's ports")
+        wait_until(lambda: is_ready(site), "both directors keep connections")
+        hand_over(site)
+        assert (len(wanted), clients.survivors()) == (3, {"idle": 3})
 
 
 @pytest.mark.long

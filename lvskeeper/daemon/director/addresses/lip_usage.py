@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
 from typing import Final, assert_never, final
 
@@ -44,8 +44,10 @@ CAPACITY_INTERVAL: Final = 5.0
 class LipUsageMonitor(Component):
     """Polls the connections of real servers, and reports what fills up or has room again."""
 
-    def __init__(self, director: Director) -> None:
+    def __init__(self, director: Director, is_backup: Callable[[], bool] = lambda: False) -> None:
+        """*is_backup* says whether ``state_sync`` receives, and so deletes ended connections."""
         super().__init__(director)
+        self._is_backup = is_backup
         self._exhaustion = ExhaustionDetector()
         self._conntrack = ConntrackClient()
         self._spec: DirectorSpec | None = None
@@ -90,7 +92,7 @@ class LipUsageMonitor(Component):
             for (location, lips), count in connections.items()
         ]
         found = self._stats() if locations and not native else None
-        synced = found is not None and _receives_sync(client)
+        synced = found is not None and (self._is_backup() or _receives_sync(client))
         turns = self._exhaustion.on_poll(
             connection_counts, found, conflicts if native else None, synced=synced
         )

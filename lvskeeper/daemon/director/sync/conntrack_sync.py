@@ -33,6 +33,7 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
 )
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.director.sync.leftover_entries import LeftoverEntries
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
@@ -53,6 +54,8 @@ RESTART_DELAY: Final = 1.0
 """Seconds for which a new master keeps receiving before its conntrackd is restarted."""
 TRANSFER_TIMEOUT: Final = 10.0
 """Longest time in seconds that a role change waits for a running transfer to end."""
+READY_DELAY: Final = 3.5
+"""Seconds until the master knows that a backup is ready; it refuses a handover before that."""
 ERROR_REPORT_INTERVAL: Final = 60.0
 """Seconds between two reports of errors."""
 SKIP_SHORT_ONES: Final = "`copy_after 1` in `state_sync` would leave out short connections"
@@ -69,10 +72,14 @@ class ConntrackSync(Component):
         young: YoungConnections,
         *,
         held: Callable[[], Held | None],
+        awaits_renewal: Callable[[], bool] = lambda: False,
         start: Starter = kernel.start,
         spare_dir: Path | None = None,
     ) -> None:
-        """*ipvs* manages the sync daemons of IPVS, *held* reads the counters of held packets."""
+        """*ipvs* manages the sync daemons of IPVS, *held* reads the counters of held packets.
+
+        *awaits_renewal* says whether the renewal of IPVS has yet to read the ended connections.
+        """
         super().__init__(director)
         self._ipvs = ipvs
         self._young = young
@@ -95,6 +102,7 @@ class ConntrackSync(Component):
         self._new_role = asyncio.Event()
         self._sentinel = Sentinel()
         self._ended = EndedConnections()
+        self._leftovers, self._awaits_renewal = LeftoverEntries(), awaits_renewal
         self._received = 0
         """Entries and their changes that have come from the peer."""
         self._receiving = False
@@ -103,7 +111,7 @@ class ConntrackSync(Component):
         self._hiding = Hiding()
         self._watch = PeerWatch()
         self._figures = self._reported = Figures()
-        self._figures_at = -inf
+        self._figures_at = self._ready_at = -inf
         self._reported_at = self._next_refresh = 0.0
 
     @property
@@ -116,6 +124,11 @@ class ConntrackSync(Component):
         if self._spec is None or not self._running:
             return False
         return ExchangeRole.BACKUP not in {self._process.part, self._part(self._spec)}
+
+    @property
+    def is_backup(self) -> bool:
+        """Whether conntrackd only receives."""
+        return self._spec is not None and self._process.part is ExchangeRole.BACKUP
 
     @property
     def allows_hiding(self) -> bool:
@@ -164,6 +177,10 @@ class ConntrackSync(Component):
             share=SHARE,
             wait=self._ended.due.wait,
         )
+        leftovers = self._leftovers
+        yield Job(
+            "leftover entries", leftovers.delete, STATE_SYNC_INTERVAL, wait=leftovers.due.wait
+        )
 
     async def _wait_for_poll(self) -> None:
         with contextlib.suppress(TimeoutError):
@@ -201,8 +218,9 @@ class ConntrackSync(Component):
         )
 
     def _risks(self, spec: StateSyncSpec) -> tuple[Risk, ...] | None:
-        """Return the risks of a fail-over; ``None`` while a new master does not send yet."""
+        """Return the risks of a fail-over; ``None`` while a new role is not yet in effect."""
         waits = self._running and spec.tracks and self._part(spec) is not self._process.part
+        waits |= self.is_backup and self._figures_at < self._ready_at
         return None if waits and not self._outlook.risks else self._outlook.risks
 
     def _from_peer(self) -> int:
@@ -228,6 +246,7 @@ class ConntrackSync(Component):
             # The first role is no take-over: this director has served all the time.
             self._role_since = -inf if self._active is None else asyncio.get_running_loop().time()
             self._active, self._others = active, others
+            self._leftovers.follow_role(is_backup=not (active or others))
             self._new_role.set()
             self._free_ports()
 
@@ -304,6 +323,7 @@ class ConntrackSync(Component):
                     await self._take_figures(now)
                     await self._follow_part(self._spec, now)
                     await self._follow_hiding(now)
+                    await self._follow_leftovers(self._spec, now)
                     if self._received != received:
                         self._free_ports()
             except (OperatorError, OSError) as error:
@@ -324,7 +344,10 @@ class ConntrackSync(Component):
             entries=entries(),
             untracked=self._copies_nat and read_number(COPIES.name) == 0,
         )
-        if not self._outlook.on_poll(facts, now):
+        has_changed = self._outlook.on_poll(facts, now)
+        if spec.copy_after and not self._outlook.is_filled:  # as after each move
+            self._ready_at = now + READY_DELAY
+        if not has_changed:
             return
         if self._outlook.risks:
             self._emit(events.StateSyncCuts(self._in_words(self._outlook.risks)))
@@ -408,8 +431,8 @@ class ConntrackSync(Component):
             if part is ExchangeRole.MASTER and await self._young.has_hidden():
                 if is_new:
                     await control.query(Request.FLUSH_OWN)
-                    self._hiding.postpone_listing(asyncio.get_running_loop().time())
-                self._young.report_all(is_late=is_new)
+                    self._young.report_all()
+                self._hiding.postpone_listing(asyncio.get_running_loop().time())
             else:
                 if self._active is not None or part is ExchangeRole.BACKUP:
                     await control.query(Request.FLUSH_OWN)
@@ -420,11 +443,25 @@ class ConntrackSync(Component):
 
     async def _follow_hiding(self, now: float) -> None:
         if self._hiding.take_report(now) and self._lists_late:
-            self._young.report_all(is_late=True)
+            self._young.report_all()
         if self._hiding.is_listing_due(now):
             self._hiding.postpone_listing(now)
             if not await self._young.has_hidden():
                 await self._register_own()
+
+    async def _follow_leftovers(self, spec: StateSyncSpec, now: float) -> None:
+        leftovers = self._leftovers
+        if not (spec.tracks and (leftovers.is_pending or leftovers.needs_copies)):
+            return
+        if not self.is_backup:  # conntrackd would send the deletions
+            return
+        if spec.copy_after:  # then the master knows hardly any of them
+            self._outlook.on_refill(now)
+        if leftovers.needs_copies:
+            await self._process.control.query(Request.PULL_FROM_PEER)
+            leftovers.needs_copies = False
+        elif not self._awaits_renewal():
+            leftovers.due.set()
 
     async def _send_own(self) -> None:
         part = self._process.part

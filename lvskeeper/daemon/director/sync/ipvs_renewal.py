@@ -55,6 +55,11 @@ class IpvsRenewal(Component):
         self._has_left |= role.has_lost(old)
         self._role = role
 
+    @property
+    def is_behind_role(self) -> bool:
+        """Whether it has yet to read connection tracking in the current role."""
+        return self._is_needed and (self._has_changed or self._is_first_pass)
+
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         sync, keys = (
@@ -92,7 +97,7 @@ class IpvsRenewal(Component):
         if self._has_failed or self._renewals.is_due(timeout, now):
             self._has_failed = True
             await self._make_pass(self._director.spec, timeout, now)
-            self._has_failed = self._is_first_pass = False
+            self._has_failed = False
 
     async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
         renewals, serves, is_synced = self._renewals, self._serves, self._sync.brings_entries()
@@ -112,6 +117,7 @@ class IpvsRenewal(Component):
             return renewals.plan(found, lifetime, now, serves=serves, is_synced=is_synced)
 
         made = await asyncio.to_thread(plan)
+        self._is_first_pass = False
         if self._closed.is_set():
             return
         if made.silent and not self._has_changed:

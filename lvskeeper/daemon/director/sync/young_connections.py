@@ -8,7 +8,7 @@ import contextlib
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from itertools import islice, takewhile
+from itertools import groupby, islice, takewhile
 from math import inf
 from struct import unpack
 from typing import Final, final
@@ -150,11 +150,10 @@ class YoungConnections(Component):
         """
         return await asyncio.to_thread(_has_hidden)
 
-    def report_all(self, *, is_late: bool) -> None:
-        """Have the kernel report each open connection; with *is_late*, some may have no copy."""
+    def report_all(self) -> None:
+        """Have the kernel report each entry again, except the entries of short connections."""
         self._reports_all = True
-        self._has_missed |= is_late
-        self._search_is_due.set()
+        self._note_miss()
 
     def _note_miss(self) -> None:
         self._has_missed = True
@@ -268,7 +267,7 @@ def _search(cancelled: threading.Event, *, reports_all: bool) -> None:
     def is_wanted(entry: LabelledEntry) -> bool:
         if copy_delay.is_uncopied(entry.labels):
             return ct.is_open(entry.attributes)
-        return reports_all and not ct.has_ended(entry.attributes)
+        return reports_all
 
     with contextlib.closing(Labels()) as labels:
         entries = labels.entries(needs_label=not reports_all)
@@ -276,10 +275,12 @@ def _search(cancelled: threading.Event, *, reports_all: bool) -> None:
 
 
 def _copy(entries: Iterable[LabelledEntry]) -> None:
-    rest = iter(entries)
+    rest, copied = iter(entries), 1 << copy_delay.COPIED
     with contextlib.closing(Labels()) as labels:
         while batch := list(islice(rest, MAX_BATCH)):
-            labels.replace(batch, copy_delay.SETTLED, copy_delay.COPIED)
+            for is_repeated, part in groupby(batch, lambda entry: bool(entry.labels & copied)):
+                cleared = 0 if is_repeated else 1 << copy_delay.SETTLED
+                labels.change(list(part), copied, copied | cleared)
             time.sleep(BATCH_INTERVAL)
 
 

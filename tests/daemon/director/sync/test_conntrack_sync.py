@@ -794,6 +794,13 @@ async def hiding_master(pair):
         yield sides
 
 
+def cause_many_events(pair):
+    with pair.inside(CLIENT), socket.socket(type=socket.SOCK_DGRAM) as sender:
+        for port in range(1000, 1600):
+            sender.sendto(b"", (FRONT["a"], port))
+    pair.run("a", f"conntrack -D -d {FRONT['a']}")
+
+
 @pytest.mark.parametrize("trouble", ["new peer", "new conntrackd", "overrun"])
 def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, monkeypatch, trouble):
     monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
@@ -812,10 +819,7 @@ def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, mo
             else:
                 os.kill(process, signal.SIGSTOP)
             if trouble == "overrun":
-                with pair.inside(CLIENT), socket.socket(type=socket.SOCK_DGRAM) as sender:
-                    for port in range(1000, 1600):
-                        sender.sendto(b"", (FRONT["a"], port))
-                pair.run("a", f"conntrack -D -d {FRONT['a']}")
+                cause_many_events(pair)
             for flow in flows:
                 await flow.open()
             if trouble == "new peer":
@@ -823,16 +827,17 @@ def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, mo
             else:
                 os.kill(process, signal.SIGCONT if trouble == "overrun" else signal.SIGKILL)
 
-            _, search = master.young.jobs()
-            await asyncio.wait_for(search.wait(), LIMIT)
-            assert master.keeper.allows_hiding is (trouble == "new peer")
-            await search.work()
+            await until(lambda: not master.keeper.allows_hiding)
+            if trouble != "new peer":
+                _, search = master.young.jobs()
+                await asyncio.wait_for(search.wait(), LIMIT)
+                await search.work()
             await until(lambda: pair.known("b") == len(flows))
             cache = pair.run("a", f"conntrackd -C {master.folder}/conntrackd.conf -i")
             assert (cache.count(f"dst={VIP} "), pair.entries("b", ENDED)) == (len(flows), 0)
             pair.serve_by("b")
             assert [await flow.alive() for flow in flows] == [True, True]
-            if trouble == "new conntrackd":
+            if trouble != "overrun":
                 pair.run("a", f"conntrack -D {ENDED}")
                 await until(lambda: master.keeper.allows_hiding)
             for flow in flows:

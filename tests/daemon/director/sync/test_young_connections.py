@@ -172,7 +172,7 @@ def test_a_short_connection_reports_at_most_its_beginning_and_its_end(run, repor
         )
         assert await site.young.copy_all() == 0
         assert await site.young.has_hidden() is (not reports)
-        site.young.report_all(is_late=False)
+        site.young.report_all()
         await site.search()
         site.pair.run("a", "conntrack -F")
         assert [site.events(name) for name in names] == [reports] * len(names)
@@ -210,6 +210,9 @@ def test_a_copied_connection_reports_its_removal_though_it_began_hidden(run):
         writer.write_eof()
         await reader.read()
         await until(lambda: "ended" in site.events(closing))
+        site.young.report_all()
+        await site.search()
+        assert site.events(closing).count("ended") == 2
         assert not await site.young.has_hidden()
         site.pair.run("a", "conntrack -F")
         for name in (idle, closing):

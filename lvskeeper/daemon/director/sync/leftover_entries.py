@@ -1,0 +1,52 @@
+"""Deletes the ended connections of a new backup, because the master may not know them.
+
+The master can give their local ports to other clients. This kernel would then silently choose
+another port for the copy, and a move would reset that connection.
+"""
+
+import asyncio
+import contextlib
+import threading
+from typing import Final, final
+
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+
+
+@final
+class LeftoverEntries:
+    """One deletion for each time that the director becomes backup."""
+
+    def __init__(self) -> None:
+        self.due: Final = asyncio.Event()
+        self.is_pending = False
+        self.needs_copies = False
+        """Whether the master must send its connections again, which replaces the wrong copies."""
+        self._outdated = threading.Event()
+
+    def follow_role(self, *, is_backup: bool) -> None:
+        """Stop a running deletion; a backup needs a new one, which starts with :attr:`due`."""
+        self._outdated.set()
+        self._outdated = threading.Event()
+        self.due.clear()
+        self.is_pending, self.needs_copies = is_backup, False
+
+    async def delete(self) -> None:
+        """Delete the entries. Raises :class:`OperatorError`, and then stays due."""
+        if not self.due.is_set():
+            return
+        outdated = self._outdated
+        try:
+            await asyncio.to_thread(_delete, outdated)
+        except asyncio.CancelledError:
+            outdated.set()
+            raise
+        if not outdated.is_set():
+            self.due.clear()
+            self.is_pending, self.needs_copies = False, True
+
+
+def _delete(outdated: threading.Event) -> None:
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for _ in conntrack.forget_ended():
+            if outdated.is_set():
+                return
