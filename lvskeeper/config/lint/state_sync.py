@@ -106,7 +106,11 @@ def _instances(built: Built, given: StateSync, at: Directive) -> Iterator[Diagno
 
 
 def _delay(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic]:
-    if given.copy_after and any(server.announce for server in built.config.served):
+    if given.copy_after and not built.config.copy_delay:
+        message = "copy_after has no effect: with FNAT, VRRP must move all addresses together"
+        hint = "Use one vrrp_instance, or put all instances into one vrrp_sync_group."
+        yield warning(Code.STATE_SYNC, place(at, "copy_after", word=0), message, hint)
+    elif given.copy_after and any(server.announce for server in built.config.served):
         message = "whenever a node joins or returns, the other nodes lose some young connections"
         hint = "Remove copy_after in a cluster, unless its clients connect again by themselves."
         yield warning(Code.STATE_SYNC_LOSES, place(at, "copy_after", word=0), message, hint)

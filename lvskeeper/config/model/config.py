@@ -507,6 +507,21 @@ class Config(Model, frozen=True):
         return {entry.address for instance in instances for entry in instance.held}
 
     @property
+    def copy_delay(self) -> float:
+        """The ``copy_after`` that is in effect.
+
+        The peer does not know the local ports of short FULLNAT connections, so a director must
+        delete their entries when its local addresses move. It does that only as a backup.
+        """
+        if self.state_sync is None:
+            return 0.0
+        instances, groups = (self.vrrp.instances, self.vrrp.groups) if self.vrrp else ((), ())
+        names = {instance.name for instance in instances}
+        moves_whole = len(names) == 1 or any(names <= set(group.group) for group in groups)
+        has_lips = any("FNAT" in server.methods and not server.announce for server in self.served)
+        return self.state_sync.copy_after if moves_whole or not has_lips else 0.0
+
+    @property
     def empty(self) -> bool:
         """Whether there is nothing to serve; a daemon would then remove all its services."""
         return not self.virtual_servers and (

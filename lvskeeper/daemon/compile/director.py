@@ -201,7 +201,7 @@ def _state_sync(config: Config) -> StateSyncSpec | None:
     methods = {method for server in config.served for method in server.methods}
     common = StateSyncSpec(
         hold=given.hold,
-        copy_after=given.copy_after,
+        copy_after=config.copy_delay,
         tracks=not methods or not methods <= KEEP_ADDRESS,
         direct=not methods.isdisjoint(KEEP_ADDRESS),
         by_vrrp=bool(config.vrrp and config.vrrp.instances) and not cluster,

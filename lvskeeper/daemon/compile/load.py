@@ -173,7 +173,7 @@ def _with_specs(
         control=control,
         stop_delay=defs.announce_stop_delay if announces and not of_ipvs.spec.keep_on_stop else 0.0,
         announces=any(virtual.vip_device for virtual in of_ipvs.spec.virtual_servers),
-        delays_copies=bool(config.state_sync and config.state_sync.copy_after),
+        delays_copies=bool(config.copy_delay),
         scripts=lifetime_scripts(config),
         namespaces=Namespaces(namespace, config.net_namespace_ipvs),
         virtual_servers=len(config.served),
