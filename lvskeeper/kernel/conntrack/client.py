@@ -78,10 +78,13 @@ STATS_EARLY_DROP: Final = 11
 STATS_ENTRIES: Final = 1
 STATS_LIMIT: Final = 2
 
-_WITH_DESTINATION_NAT: Final = b"".join(
-    attribute(kind, DESTINATION_NAT.to_bytes(4)) for kind in (ENTRY_STATUS, STATUS_MASK)
-)
-"""A filter for a dump; before Linux 5.15 the kernel ignores it."""
+
+def status_filter(status: int, mask: int) -> bytes:
+    """Return a filter for a dump; before Linux 5.15 the kernel ignores it."""
+    return attribute(ENTRY_STATUS, status.to_bytes(4)) + attribute(STATUS_MASK, mask.to_bytes(4))
+
+
+_WITH_DESTINATION_NAT: Final = status_filter(DESTINATION_NAT, DESTINATION_NAT)
 
 
 class Tracked(NamedTuple):
@@ -182,8 +185,7 @@ class ConntrackClient:
         Services with a firewall mark match none. Call it in a thread.
         """
         unset = SEEN_REPLY | SOURCE_NAT
-        # Before Linux 5.15 the kernel ignores this filter.
-        only = attribute(ENTRY_STATUS, bytes(4)) + attribute(STATUS_MASK, unset.to_bytes(4))
+        only = status_filter(0, unset)
         deleted = 0
         try:
             for family in {key.family for key in services}:
@@ -249,9 +251,7 @@ class ConntrackClient:
 
     def forget_ended(self) -> Iterator[None]:
         """Delete the ended TCP connections of FULLNAT; it yields as :meth:`mark_ended` does."""
-        only = b"".join(
-            attribute(kind, SOURCE_NAT.to_bytes(4)) for kind in (ENTRY_STATUS, STATUS_MASK)
-        )
+        only = status_filter(SOURCE_NAT, SOURCE_NAT)
         try:
             for family in Family:
                 sequence, ended = self._channel.sequence(), []

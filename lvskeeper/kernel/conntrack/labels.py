@@ -57,8 +57,17 @@ class Labels:
         self._channel.close()
 
     def change(self, entries: Sequence[LabelledEntry], labels: int, mask: int) -> None:
-        """Set the bits of *mask* to *labels*, in one to :data:`MAX_BATCH` *entries*."""
+        """Set the bits of *mask* to *labels*, in up to :data:`MAX_BATCH` *entries*."""
         change = attribute(_LABELS, _packed(labels)) + attribute(_LABELS_MASK, _packed(mask))
+        self._update(entries, change)
+
+    def report(self, entries: Sequence[LabelledEntry]) -> None:
+        """Have up to :data:`MAX_BATCH` *entries* reported, even if they have no room for labels."""
+        self._update(entries, b"")
+
+    def _update(self, entries: Sequence[LabelledEntry], change: bytes) -> None:
+        if not entries:
+            return
         requests, sequence = [], 0
         for count, entry in enumerate(entries, 1):
             flags, sequence = NLM_F_ACK if count == len(entries) else 0, self._channel.sequence()
@@ -71,11 +80,15 @@ class Labels:
         if errors:
             ct.refuse("connections", NetlinkError(min(errors)))
 
-    def entries(self, *, needs_label: bool) -> Iterator[LabelledEntry]:
-        """Yield the entries of zone 0; with *needs_label*, skip the datagrams without any label."""
+    def entries(self, only: bytes = b"", *, needs_label: bool) -> Iterator[LabelledEntry]:
+        """Yield the entries of zone 0 that pass the filter *only*.
+
+        With *needs_label*, skip the datagrams without any label.
+        """
         sequence = self._channel.sequence()
+        dump = request(ct.CT_GET, NLM_F_DUMP, sequence, body=only)
         try:
-            for data in self._channel.stream(request(ct.CT_GET, NLM_F_DUMP, sequence), sequence):
+            for data in self._channel.stream(dump, sequence):
                 if needs_label and _LABELS_HEADER not in data:
                     continue
                 for kind, _, start, end in messages(data):

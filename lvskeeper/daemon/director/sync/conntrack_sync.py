@@ -105,6 +105,8 @@ class ConntrackSync(Component):
         self._leftovers, self._awaits_renewal = LeftoverEntries(), awaits_renewal
         self._received = 0
         """Entries and their changes that have come from the peer."""
+        self._registered = 0
+        """How many of them conntrackd has registered as its own; it would not send the others."""
         self._receiving = False
         """Whether more than BACKLOG entries arrived between the last two polls."""
         self._outlook = Outlook()
@@ -431,6 +433,7 @@ class ConntrackSync(Component):
             if part is ExchangeRole.MASTER and await self._young.has_hidden():
                 if is_new:
                     await control.query(Request.FLUSH_OWN)
+                if is_new or self._registered != self._received:
                     self._young.report_all()
                 self._hiding.postpone_listing(asyncio.get_running_loop().time())
             else:
@@ -439,6 +442,7 @@ class ConntrackSync(Component):
                 if part is ExchangeRole.MASTER:
                     await control.query(Request.RESYNC)
                 self._hiding.on_listing()
+        self._registered = self._received
         await self._send_own()
 
     async def _follow_hiding(self, now: float) -> None:

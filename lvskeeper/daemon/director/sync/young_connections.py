@@ -8,7 +8,7 @@ import contextlib
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from itertools import groupby, islice, takewhile
+from itertools import islice, takewhile
 from math import inf
 from struct import unpack
 from typing import Final, final
@@ -248,7 +248,7 @@ def _sweep(sweeps: Sweeps, *, waits: bool, hides: bool) -> tuple[int, bool]:
     min_age = sweeps.delay if waits else -inf
     waiting = sweeps.waiting(ages, time.monotonic())
     due = [key for key, age in waiting.items() if age >= min_age]
-    _copy(LabelledEntry.of(_flow(key)) for key in due)
+    _copy((LabelledEntry.of(_flow(key)) for key in due), are_young=True)
     sweeps.note(due, time.monotonic(), goes_on=has_lease or bool(ages))
     return len(due), has_lease
 
@@ -270,17 +270,24 @@ def _search(cancelled: threading.Event, *, reports_all: bool) -> None:
         return reports_all
 
     with contextlib.closing(Labels()) as labels:
-        entries = labels.entries(needs_label=not reports_all)
-        _copy(filter(is_wanted, takewhile(lambda _: not cancelled.is_set(), entries)))
+        # Copies come first: a returning peer takes a pause for the end of the transfer.
+        for status in (ct.DESTINATION_NAT, 0):
+            only = ct.status_filter(status, ct.DESTINATION_NAT)
+            entries = labels.entries(only, needs_label=not reports_all)
+            _copy(filter(is_wanted, takewhile(lambda _: not cancelled.is_set(), entries)))
 
 
-def _copy(entries: Iterable[LabelledEntry]) -> None:
+def _copy(entries: Iterable[LabelledEntry], *, are_young: bool = False) -> None:
+    """Have the *entries* reported; with *are_young*, their labels need not be known."""
+
+    def waits(entry: LabelledEntry) -> bool:
+        return are_young or copy_delay.is_uncopied(entry.labels)
+
     rest, copied = iter(entries), 1 << copy_delay.COPIED
     with contextlib.closing(Labels()) as labels:
         while batch := list(islice(rest, MAX_BATCH)):
-            for is_repeated, part in groupby(batch, lambda entry: bool(entry.labels & copied)):
-                cleared = 0 if is_repeated else 1 << copy_delay.SETTLED
-                labels.change(list(part), copied, copied | cleared)
+            labels.change(list(filter(waits, batch)), copied, copied | 1 << copy_delay.SETTLED)
+            labels.report([entry for entry in batch if not waits(entry)])
             time.sleep(BATCH_INTERVAL)
 
 

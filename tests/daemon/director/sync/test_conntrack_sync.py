@@ -847,6 +847,33 @@ def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, mo
         run(work())
 
 
+def test_a_hiding_master_returns_the_connections_that_began_on_its_peer(pair, monkeypatch):
+    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
+
+    async def work():
+        async with serving(pair) as servers, hiding_master(pair) as sides:
+            master, flow = sides["a"], Flow(pair, servers, ECHO, 0)
+            sides["b"].keeper.follow_role(active=False, others=True)
+            await until(lambda: sides["b"].keeper.sends)
+            pair.serve_by("b")
+            await flow.open()
+            await until(lambda: pair.entries("a", f"-p tcp --dport {ECHO}"))
+            await sides["b"].stop()
+            await until(lambda: master.reported(events.StateSyncPeerLost))
+            pair.run("b", "conntrack -F")
+            sides["b"] = Side(pair, "b", copy_after=30)
+
+            _, search = master.young.jobs()
+            await asyncio.wait_for(search.wait(), LIMIT)
+            await search.work()
+            await until(lambda: pair.known("b"))
+            assert await flow.alive()
+            await flow.close()
+
+    with pair.inside("a"):
+        run(work())
+
+
 def test_the_copy_of_an_ended_connection_does_not_count_as_hidden(pair):
     async def work():
         async with serving(pair) as servers, hiding_master(pair) as sides:

@@ -200,6 +200,18 @@ def test_nothing_is_hidden_beside_another_listener_or_with_other_settings(run, o
     run(work)
 
 
+def test_a_connection_that_is_older_than_the_keyword_is_reported_again(run):
+    async def work(site):
+        name, _, _ = await site.connect()
+        await site.hide()
+        before = site.events(name)
+        site.young.report_all()
+        await site.search()
+        assert site.events(name) == [*before, "open"]
+
+    run(work)
+
+
 def test_a_copied_connection_reports_its_removal_though_it_began_hidden(run):
     async def work(site):
         await site.hide()
