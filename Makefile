@@ -34,7 +34,7 @@ lint: ready-quick ## ruff, mypy, import-linter
 bench: ready-integration ## CPU time and memory of the whole daemon, beside keepalived (6 minutes)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench $(PARTS)
 
-bench-long: ready-integration ## fail-over times, and the kernel's part in a VM (2 hours)
+bench-long: ready-integration ## fail-over times, and the kernel's part in a VM (3 hours)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench long
 
 boots: ready-test ## boot the laboratory's VM 20 times and check each
