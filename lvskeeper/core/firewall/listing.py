@@ -73,8 +73,10 @@ def _tables(items: Iterable[Mapping[str, Any]]) -> Iterable[FirewallTable]:
             bodies[kind].append(body)
     rules: defaultdict[tuple[str, str, str], list[FirewallRule]] = defaultdict(list)
     for body in bodies["rule"]:
+        # nft lists a statement as text if it has no JSON form, such as the update of a map.
+        listed = ({item: None} if isinstance(item, str) else item for item in body["expr"])
         # Counters would make every listing differ from the one before.
-        statements = tuple(expression for expression in body["expr"] if "counter" not in expression)
+        statements = tuple(statement for statement in listed if "counter" not in statement)
         rule = FirewallRule(statements, body.get("handle", 0))
         rules[body["family"], body["table"], body["chain"]].append(rule)
     for table in bodies["table"]:

@@ -158,6 +158,12 @@ def test_rules_that_drop(rules, rule):
     assert (found and found.rule) == rule
 
 
+def test_a_statement_that_nft_lists_as_text():
+    sticky = "table inet f { map seen { type ipv4_addr : mark; flags dynamic; }; }\n"
+    rules = allowing("update @seen { ip saddr : meta mark }; tcp dport 80 drop", "accept")
+    assert stopping(sticky + rules, DIRECT).rule == "tcp dport 80 drop"
+
+
 def test_acknowledgement_of_a_cookie():
     """A common rule drops it: conntrack has not seen the SYN."""
     found = stopping(
