@@ -62,7 +62,7 @@ def short_lived(sightings: Iterable[Sighting], timeout: float, now: float) -> li
     return [
         seen.connection
         for seen in sightings
-        if seen.is_copy and seen.may_end and not seen.has_ended and seen.expires_at <= limit
+        if seen.is_copy and not seen.has_ended and seen.expires_at <= limit
     ]
 
 

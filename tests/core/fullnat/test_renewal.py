@@ -124,7 +124,8 @@ def test_a_pass_is_due_three_times_in_a_timeout_and_after_a_move():
 
 def test_only_an_open_copy_from_the_middle_of_a_transfer_is_short_lived():
     busy = Sighting(OPEN, is_copy=True, has_ended=False, expires_at=1299)
-    changes = {"is_copy": False, "has_ended": True, "may_end": False, "expires_at": 433_000}
+    changes = {"is_copy": False, "has_ended": True, "expires_at": 433_000}
     others = [busy._replace(**{name: value}) for name, value in changes.items()]
     assert short_lived([busy, *others], TIMEOUT, 1000) == [OPEN]
+    assert short_lived([busy._replace(may_end=False)], TIMEOUT, 1000) == [OPEN]
     assert short_lived([busy], 60, 1000) == []
