@@ -27,6 +27,7 @@ NLM_F_REQUEST: Final = 0x001
 NLM_F_MULTI: Final = 0x002
 NLM_F_ACK: Final = 0x004
 NLM_F_DUMP: Final = 0x300
+NLM_F_EXCL: Final = 0x200
 NLM_F_CREATE: Final = 0x400
 NLA_TYPE_MASK: Final = 0x3FFF
 """Removes ``NLA_F_NESTED`` and ``NLA_F_NET_BYTEORDER``."""

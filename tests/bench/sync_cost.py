@@ -27,6 +27,7 @@ from support.paths import TESTS
 
 from lvskeeper.core.fullnat.renewal import PASSES
 from lvskeeper.core.ipvs.types import DestKey, Family, Protocol
+from lvskeeper.daemon.director.sync.stuck_handshakes import TIME_WAIT
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, ends_of
 from lvskeeper.kernel.conntrack.own_entries import tuple_of
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER
@@ -46,7 +47,8 @@ from lvskeeper.units import parse_address
 LOAD_SECONDS: Final = 20
 WATCHED: Final = IPVS_TIMEOUTS[0] / PASSES
 """Seconds. The times with and without clients must have one pass of the renewal each."""
-SETTLING: Final = 20
+SETTLING: Final = TIME_WAIT + 10
+"""Seconds until the work of a take-over has ended."""
 MAX_RATIO: Final = 0.2
 MANY, MAX_SHARE = 100_000, 0.05
 HOST_TIME: Final = "BENCH_HOST_TIME"

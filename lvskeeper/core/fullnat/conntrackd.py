@@ -289,4 +289,9 @@ def refresh_pause(entries: int, shortest: float) -> float:
     but not in the peer's kernel. With many *entries* refreshes come less often, so that they use no
     more than :data:`REFRESH_SHARE` of a core.
     """
-    return max(shortest / 3, MIN_REFRESH_INTERVAL, entries * ENTRY_COST / REFRESH_SHARE)
+    return max(shortest / 3, MIN_REFRESH_INTERVAL, transfer_pause(entries))
+
+
+def transfer_pause(entries: int) -> float:
+    """Return the least seconds between two transfers of all *entries*."""
+    return entries * ENTRY_COST / REFRESH_SHARE

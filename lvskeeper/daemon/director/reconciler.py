@@ -56,6 +56,8 @@ from lvskeeper.daemon.director.services.virtual_servers import (
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.director.sync.lost_copies import LostCopies
+from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
 from lvskeeper.daemon.runtime.retry import Retrying
@@ -163,6 +165,7 @@ class Reconciler:
             spare_dir=state_dir,
         )
         self._hold_hooks = HoldHooks(self, self.nft_ruleset)
+        self._stuck_handshakes = StuckHandshakes(self)
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -180,6 +183,8 @@ class Reconciler:
             self.state_sync,
             self.young,
             self._hold_hooks,
+            self._stuck_handshakes,
+            LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync.pull),
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
 
@@ -464,11 +469,13 @@ class Reconciler:
         """Send connections to the peer as a master, and receive them otherwise."""
         if role.has_lost(self._ipvs_sync.role):
             self.young.follow_loss()
+        if role.masters > self._ipvs_sync.role.masters:
+            self._stuck_handshakes.follow_take_over()
         self._ipvs_sync.role = role
         self._hold_hooks.follow_role(role)
         for renewal in self._renewals:
             renewal.follow_role(role)
-        self.state_sync.follow_role(active=role.master, others=role.others)
+        self.state_sync.follow_role(active=role.master, others=role.others, alone=role.alone)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 

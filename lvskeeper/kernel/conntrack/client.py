@@ -5,7 +5,7 @@ entries belong to the network namespace of the thread that makes the first call.
 """
 
 import errno
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from struct import pack
 from typing import Final, NamedTuple, NoReturn, final
@@ -22,7 +22,9 @@ from lvskeeper.kernel.netlink.channel import (
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NESTED, attributes, open_netfilter_socket, request
 from lvskeeper.netlink import (
     NLM_F_ACK,
+    NLM_F_CREATE,
     NLM_F_DUMP,
+    NLM_F_EXCL,
     NLMSG_DONE,
     NLMSG_ERROR,
     CodecError,
@@ -42,14 +44,18 @@ CT_GET_STATS: Final = 0x105
 TUPLE_ORIGINAL: Final = 1
 TUPLE_REPLY: Final = 2
 ENTRY_STATUS, STATUS_MASK = 3, 26
-SEEN_REPLY, SOURCE_NAT, DESTINATION_NAT = 1 << 1, 1 << 4, 1 << 5
-"""``IPS_SEEN_REPLY``, ``IPS_SRC_NAT`` and ``IPS_DST_NAT``."""
+SEEN_REPLY, ASSURED, SOURCE_NAT, DESTINATION_NAT = 1 << 1, 1 << 2, 1 << 4, 1 << 5
+"""``IPS_SEEN_REPLY``, ``IPS_ASSURED``, ``IPS_SRC_NAT`` and ``IPS_DST_NAT``."""
 PROTOCOL_INFO, INFO_TCP = 4, 1
 TCP_STATE, TCP_FLAGS_ORIGINAL = 1, 4
 TCP_ENDED: Final = frozenset({b"\7", b"\10"})
 """``TCP_CONNTRACK_TIME_WAIT`` and ``TCP_CONNTRACK_CLOSE``."""
 TCP_OPENING: Final = frozenset({b"\1", b"\2"})
 """``TCP_CONNTRACK_SYN_SENT`` and ``TCP_CONNTRACK_SYN_RECV``."""
+TCP_STUCK: Final = frozenset({b"\1", b"\10"})
+"""``SYN_SENT`` and ``CLOSE``: the states after an ACK to a SYN, and after the client's RST."""
+TCP_RESERVED: Final = b"\0"
+"""``TCP_CONNTRACK_NONE``, which no packet leaves behind, and conntrackd does not send."""
 CLOSE_INIT: Final = 4
 """``IP_CT_TCP_FLAG_CLOSE_INIT``."""
 ENTRY_TIMEOUT: Final = 7
@@ -84,6 +90,8 @@ def status_filter(status: int, mask: int) -> bytes:
     return attribute(ENTRY_STATUS, status.to_bytes(4)) + attribute(STATUS_MASK, mask.to_bytes(4))
 
 
+_ANSWERED: Final = SEEN_REPLY | SOURCE_NAT, SEEN_REPLY | SOURCE_NAT | ASSURED | DESTINATION_NAT
+"""Status and mask of a handshake through IPVS and FULLNAT to which the server has replied."""
 _WITH_DESTINATION_NAT: Final = status_filter(DESTINATION_NAT, DESTINATION_NAT)
 
 
@@ -222,11 +230,12 @@ class ConntrackClient:
             if not (isinstance(error, NetlinkError) and error.number == errno.ENOENT):
                 refuse("connections", error)
 
-    def mark_ended(self) -> Iterator[None]:
+    def mark_ended(self, may_reserve: Callable[[], bool] = lambda: False) -> Iterator[None]:
         """Let a new SYN replace each ended TCP connection with destination NAT.
 
         The kernel allows that only if it has seen which side closed the connection. Behind SYN
-        cookies it tracks no SYN, and a copy accepts any ACK, so such an entry is deleted.
+        cookies it tracks no SYN, and a copy accepts any ACK, so such an entry is deleted. With
+        *may_reserve*, its local port stays taken, as it is on the server.
 
         This walks the whole table, and yields after each entry, so that the caller can give up.
         """
@@ -238,26 +247,67 @@ class ConntrackClient:
                 message = request(CT_GET, NLM_F_DUMP, sequence, family, _WITH_DESTINATION_NAT)
                 for found in self._entries(message, sequence):
                     if _has_ended_unseen(found):
-                        ended.append((identity_of(found), _had_cookie(found)))
+                        reservation = _reservation(found, family) if _had_cookie(found) else None
+                        ended.append((identity_of(found), reservation))
                     yield
-                for identity, had_cookie in ended:
-                    if had_cookie:
-                        self._change(CT_DELETE, identity, family)
-                    else:
+                for identity, reservation in ended:
+                    if reservation is None:
                         self._change(CT_NEW, identity + change, family)
+                    elif self._change(CT_DELETE, identity, family) and may_reserve():
+                        self._reserve(reservation, family)
                     yield
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
+    def replace_stuck(self, seconds: int) -> Iterator[None]:
+        """Reserve the local ports of FULLNAT's answered but failed handshakes for *seconds*.
+
+        The next SYN then gets another port. It yields as :meth:`mark_ended` does.
+        """
+        only, timeout = status_filter(*_ANSWERED), {ENTRY_TIMEOUT: seconds.to_bytes(4)}
+        try:
+            for family in Family:
+                sequence, stuck = self._channel.sequence(), []
+                message = request(CT_GET, NLM_F_DUMP, sequence, family, only)
+                for found in self._entries(message, sequence):
+                    if _is_stuck(found, family):
+                        stuck.append((identity_of(found), _reservation(found | timeout, family)))
+                    yield
+                for identity, reservation in stuck:
+                    is_still_stuck = _is_stuck(self._get(identity, family), family)
+                    if is_still_stuck and self._change(CT_DELETE, identity, family):
+                        self._reserve(reservation, family)
+                    yield
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            refuse("connections", error)
+
+    def _get(self, identity: bytes, family: Family) -> dict[int, bytes]:
+        """Return the attributes of an entry; none if it has ended."""
+        sequence = self._channel.sequence()
+        try:
+            message = request(CT_GET, 0, sequence, family, identity)
+            ((data, start, end),) = self._channel.call(message, sequence)
+        except NetlinkError as error:
+            if error.number == errno.ENOENT:
+                return {}
+            raise
+        return attributes(data, start + FIRST, end)
+
+    def _reserve(self, reservation: bytes, family: Family) -> None:
+        """Create the entry, unless the table is full or a new connection has taken the port."""
+        if reservation:
+            flags, sequence = NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, self._channel.sequence()
+            self._channel.batch(request(CT_NEW, flags, sequence, family, reservation), sequence)
+
     def forget_ended(self) -> Iterator[None]:
-        """Delete the ended TCP connections of FULLNAT; it yields as :meth:`mark_ended` does."""
-        only = status_filter(SOURCE_NAT, SOURCE_NAT)
+        """Delete FULLNAT's ended connections and reserved ports; yield as :meth:`mark_ended`."""
         try:
             for family in Family:
                 sequence, ended = self._channel.sequence(), []
-                message = request(CT_GET, NLM_F_DUMP, sequence, family, only)
+                message = request(CT_GET, NLM_F_DUMP, sequence, family)
                 for found in self._entries(message, sequence):
-                    if has_ended(found) and _read_translated(found, family, Protocol.TCP):
+                    state = _tcp_info(found).get(TCP_STATE)
+                    if state == TCP_RESERVED or (state in TCP_ENDED and _is_fullnat(found, family)):
                         ended.append(identity_of(found))
                     yield
                 for identity in ended:
@@ -402,6 +452,33 @@ def is_injected(found: Mapping[int, bytes]) -> bool:
     """Return whether a program such as conntrackd has created an entry, and not a packet."""
     bypasses_ipvs = int.from_bytes(found.get(ENTRY_STATUS, b"")) & DESTINATION_NAT
     return ENTRY_COOKIE in found and bool(bypasses_ipvs or not _had_cookie(found))
+
+
+def _is_fullnat(found: Mapping[int, bytes], family: Family) -> bool:
+    if not int.from_bytes(found[ENTRY_STATUS]) & SOURCE_NAT or ENTRY_ZONE in found:
+        return False
+    return ends_of(found[TUPLE_ORIGINAL], family)[1] != ends_of(found[TUPLE_REPLY], family)[0]
+
+
+def _is_stuck(found: Mapping[int, bytes], family: Family) -> bool:
+    status, mask = _ANSWERED
+    return (
+        int.from_bytes(found.get(ENTRY_STATUS, b"")) & mask == status
+        and _tcp_info(found).get(TCP_STATE) in TCP_STUCK
+        and _is_fullnat(found, family)
+    )
+
+
+def _reservation(found: Mapping[int, bytes], family: Family) -> bytes:
+    """Return an entry that only occupies the local port of *found*; nothing without FULLNAT."""
+    if not _is_fullnat(found, family):
+        return b""
+    server, local, _ = ends_of(found[TUPLE_REPLY], family)
+    return (
+        attribute(TUPLE_ORIGINAL | NESTED, _tuple(Protocol.TCP, local, server, family))
+        + attribute(TUPLE_REPLY | NESTED, found[TUPLE_REPLY])
+        + attribute(ENTRY_TIMEOUT, found.get(ENTRY_TIMEOUT, bytes(4)))
+    )
 
 
 def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:

@@ -6,7 +6,7 @@ from typing import Final
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER
 
 _SOCKETS: Final = Path("/proc/thread-self/net/netlink")
-_NEW, _DESTROY = 1 << 0, 1 << 2
+_NEW, DESTROY = 1 << 0, 1 << 2
 """Multicast groups, from ``nfnetlink_compat.h``."""
 
 
@@ -17,6 +17,6 @@ def count_listeners() -> int | None:
     except OSError:
         return None
     return sum(
-        int(protocol) == NETLINK_NETFILTER and bool(int(groups, 16) & (_NEW | _DESTROY))
+        int(protocol) == NETLINK_NETFILTER and bool(int(groups, 16) & (_NEW | DESTROY))
         for _, protocol, _, groups, *_ in rows
     )

@@ -20,9 +20,9 @@ FIRST_TIMEOUT: Final = 10
 MAX_CANDIDATES: Final = 1000
 """Entries that one eviction reads, which takes about 30 ms."""
 
-_ASSURED, _CONFIRMED = 1 << 2, 1 << 3
-"""``IPS_ASSURED`` and ``IPS_CONFIRMED``."""
-LASTING: Final = attribute(ct.ENTRY_STATUS, (_ASSURED | _CONFIRMED).to_bytes(4))
+_CONFIRMED: Final = 1 << 3
+"""``IPS_CONFIRMED``."""
+LASTING: Final = attribute(ct.ENTRY_STATUS, (ct.ASSURED | _CONFIRMED).to_bytes(4))
 """The status of a new entry that a full table does not evict."""
 
 
@@ -59,9 +59,9 @@ class OwnEntries:
         except NetlinkError:
             return self._create(flow, b"")
         status = int.from_bytes(attributes(data, start + FIRST, end)[ct.ENTRY_STATUS])
-        if not status & _ASSURED:
+        if not status & ct.ASSURED:
             # If the status has changed meanwhile, the kernel refuses, and the next call retries.
-            body = original + attribute(ct.ENTRY_STATUS, (status | _ASSURED).to_bytes(4))
+            body = original + attribute(ct.ENTRY_STATUS, (status | ct.ASSURED).to_bytes(4))
             sequence = self._channel.sequence()
             self._channel.batch(request(ct.CT_NEW, NLM_F_ACK, sequence, family, body), sequence)
         return True

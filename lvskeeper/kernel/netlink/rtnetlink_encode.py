@@ -32,7 +32,7 @@ from lvskeeper.kernel.netlink.rtnetlink_changes import (
     SetLink,
 )
 from lvskeeper.kernel.netlink.rtnetlink_codec import AF_INET, AF_INET6, FOREVER, NUMBER
-from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
+from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import Address
 
 RTM_NEWLINK: Final = 16
@@ -47,7 +47,6 @@ RTM_DELRULE: Final = 33
 _RTM_GETRULE: Final = 34
 
 NLM_F_REPLACE: Final = 0x100
-NLM_F_EXCL: Final = 0x200
 
 _MACVLAN_MODE: Final = 1
 _MACVLAN_PRIVATE: Final = NUMBER.pack(1)

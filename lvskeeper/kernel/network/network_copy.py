@@ -17,9 +17,9 @@ from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, open_
 from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, Change, SetLink
 from lvskeeper.kernel.netlink.rtnetlink_codec import Link, PresentAddress, PresentRoute
-from lvskeeper.kernel.netlink.rtnetlink_encode import NLM_F_EXCL, RTM_NEWLINK
+from lvskeeper.kernel.netlink.rtnetlink_encode import RTM_NEWLINK
 from lvskeeper.kernel.system.namespace import leave_for_new_namespace
-from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_REQUEST, attribute, message
+from lvskeeper.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REQUEST, attribute, message
 from lvskeeper.units import NO_ADDRESS, Address
 
 CONF: Final = Path("/proc/sys/net/ipv6/conf")

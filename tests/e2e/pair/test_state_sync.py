@@ -4,7 +4,9 @@ VIPs and LIPs move together. Both daemons serve the whole module, and the last t
 away from them: what survived before is cut then.
 """
 
+import asyncio
 import re
+import socket
 import threading
 import time
 from collections.abc import Iterator
@@ -13,13 +15,18 @@ from typing import Final
 
 import pytest
 from support.daemon.commands import command
+from support.daemon.lone_component import director_for
 
 from lvskeeper.cli.client import Client
+from lvskeeper.daemon.director.sync.lost_copies import LostCopies
+from lvskeeper.daemon.ipc.channel import SyncRole
+from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.lab import warm
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import TIMEOUT
+from lvskeeper.lab.netns import inside
 from lvskeeper.lab.pair import VIP4, VIP6
-from lvskeeper.lab.synced import COOKIES, OVER6, SyncedPair, wait_until
+from lvskeeper.lab.synced import COOKIES, OVER6, PERSISTENT, SyncedPair, wait_until
 from lvskeeper.observe.events.fullnat import RulesetRepaired
 from lvskeeper.observe.views.director import StateSyncView
 
@@ -156,6 +163,82 @@ def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: Sy
         wait_until(lambda: is_ready(site), "both directors keep connections")
         hand_over(site)
         assert (len(wanted), clients.survivors()) == (3, {"idle": 3})
+
+
+def connect_from(site: SyncedPair, own_port: int, port: int) -> socket.socket:
+    client = inside(site.pair.lab.client.name, socket.socket)
+    client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    client.settimeout(TIMEOUT)
+    client.bind(("", own_port))
+    wait_until(lambda: not client.connect_ex((VIP4, port)), "the client connects")
+    return client
+
+
+def ask_from(site: SyncedPair, own_port: int, port: int) -> None:
+    """Make a whole connection. The server closes it, and so keeps it in TIME_WAIT."""
+    with connect_from(site, own_port, port) as client, client.makefile("rb") as answer:
+        client.sendall(QUESTION.replace(b"Host", b"Connection: close\r\nHost"))
+        assert answer.read().startswith(b"HTTP/1.1 200")
+
+
+def test_clients_get_past_local_ports_that_the_servers_still_have(site: SyncedPair) -> None:
+    def set_on_servers(*settings):
+        for server in servers:
+            server.run(["sysctl", "-w", *(f"net.ipv4.tcp_{setting}" for setting in settings)])
+
+    servers, ports = site.pair.lab.servers, range(2000, 2024)
+    set_on_servers("rfc1337=1", "timestamps=0")  # they refuse about half of the next SYNs
+    copy_after(site, 30)
+    wait_until(lambda: "expires" in site.run(site.active, "nft", LEASE), "connections may wait")
+    for port in ports:
+        for _ in servers:
+            ask_from(site, port, 80)
+    hand_over(site)
+    with ThreadPoolExecutor(len(ports)) as pool:
+        list(pool.map(lambda port: ask_from(site, port, 81 if port % 2 else PERSISTENT), ports))
+    assert reserved_ports(site, site.active) & set(ports)
+    set_on_servers("rfc1337=0", "timestamps=1")
+    copy_after(site, 0)
+
+
+def reserved_ports(site: SyncedPair, number: int) -> set[int]:
+    listing = site.run(number, "conntrack", "-L", "-p", "tcp")
+    return set(map(int, re.findall(r"NONE \S+ \S+ sport=(\d+)", listing)))
+
+
+def test_only_a_master_reserves_the_port_of_an_ended_connection_behind_cookies(site) -> None:
+    backup, ended = 3 - site.active, ("conntrack", "-L", "-p", "tcp", "--sport", "2100")
+    ask_from(site, 2100, 81)
+    wait_until(lambda: "TIME_WAIT" in site.run(backup, *ended), "the backup knows the end")
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    site.move()
+    wait_until(lambda: 2100 in reserved_ports(site, backup), "the new master reserves the port")
+    ask_from(site, 2100, 81)
+    site.move()
+    wait_until(lambda: not reserved_ports(site, backup), "a backup has no reservations")
+
+
+def test_a_backup_asks_again_when_ipvs_deletes_a_copy(site: SyncedPair) -> None:
+    async def pull():
+        pulls.append(True)
+
+    def has_pulled():
+        inside(site.pair.lab.directors[backup - 1].name, lambda: asyncio.run(job.work()))
+        return bool(pulls)
+
+    backup, pulls, director = 3 - site.active, [], director_for(print)
+    director.spec = DirectorSpec(state_sync=StateSyncSpec(by_vrrp=True))
+    watch = LostCopies(director, lambda: SyncRole(master=False), pull)
+    (job,) = watch.jobs()
+    entry = ("-p", "tcp", "--sport", "2200")
+    has_pulled()
+    ask_from(site, 2200, 80)
+    wait_until(lambda: ":2200 " in site.run(backup, "ipvsadm", "-Lnc"), "IPVS has synced it")
+    assert not has_pulled()
+    with connect_from(site, 2200, 80):  # to the next server, so IPVS replaces its entry
+        wait_until(has_pulled, "the deletion is noticed")
+        wait_until(lambda: site.run(backup, "conntrack", "-L", *entry, *OPEN), "the copy returns")
+    asyncio.run(watch.close())
 
 
 @pytest.mark.long

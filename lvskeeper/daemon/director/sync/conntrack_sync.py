@@ -234,12 +234,13 @@ class ConntrackSync(Component):
         own = 0 if self._active is False else self._figures.own
         return max(min(entries() - own - self._sentinel.placed, self._received), 0)
 
-    def follow_role(self, *, active: bool, others: bool = False) -> None:
-        """Process whether this director is master of the followed instance, and of *others*.
+    def follow_role(self, *, active: bool, others: bool = False, alone: bool = False) -> None:
+        """Process whether this director is master of the followed instance, of *others*, or of all.
 
         After a take-over, the connections from the peer become this director's own, so that a
         restarted peer receives them. A director that stops being master must stop sending at once.
         """
+        self._ended.is_alone = alone
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
             self._young.resume()
@@ -333,6 +334,13 @@ class ConntrackSync(Component):
                 if self._process.part is not self._part(self._spec):
                     self._process.kill()
             self._update_outlook(self._spec, now)
+
+    async def pull(self) -> None:
+        """Ask the peer for all its connections. :meth:`poll` reports a failed conntrackd."""
+        async with self._polling:
+            if self._running and not self._ended.is_alone:
+                with contextlib.suppress(OperatorError, OSError):
+                    await self._process.control.query(Request.PULL_FROM_PEER)
 
     def _update_outlook(self, spec: StateSyncSpec, now: float) -> None:
         facts = Facts(

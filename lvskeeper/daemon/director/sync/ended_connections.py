@@ -8,6 +8,7 @@ and the access rules, and hang if any service has SYN cookies.
 import asyncio
 import contextlib
 import threading
+from collections.abc import Callable, Iterator
 from typing import Final, final
 
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -22,21 +23,30 @@ class EndedConnections:
 
     def __init__(self) -> None:
         self.due: Final = asyncio.Event()
+        self.is_alone = False
+        """Whether no peer serves; otherwise a reserved port could clash with its next copy."""
 
     async def free_ports(self) -> None:
         """Mark ended connections in conntrack; after an :class:`OperatorError` it stays due."""
         self.due.clear()
-        cancelled = threading.Event()
         try:
-            await asyncio.to_thread(_mark, cancelled)
+            await walk_in_thread(lambda conntrack: conntrack.mark_ended(lambda: self.is_alone))
         except BaseException:
-            cancelled.set()
             self.due.set()
             raise
 
 
-def _mark(cancelled: threading.Event) -> None:
-    with contextlib.closing(ConntrackClient()) as conntrack:
-        for _ in conntrack.mark_ended():
-            if cancelled.is_set():
-                return
+async def walk_in_thread(steps: Callable[[ConntrackClient], Iterator[None]]) -> None:
+    """Run *steps* in a thread, until they end or the caller is cancelled."""
+    cancelled = threading.Event()
+
+    def walk() -> None:
+        with contextlib.closing(ConntrackClient()) as conntrack:
+            for _ in steps(conntrack):
+                if cancelled.is_set():
+                    return
+
+    try:
+        await asyncio.to_thread(walk)
+    finally:
+        cancelled.set()

@@ -5,11 +5,11 @@ another port for the copy, and a move would reset that connection.
 """
 
 import asyncio
-import contextlib
 import threading
+from itertools import takewhile
 from typing import Final, final
 
-from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.daemon.director.sync.ended_connections import walk_in_thread
 
 
 @final
@@ -35,18 +35,9 @@ class LeftoverEntries:
         if not self.due.is_set():
             return
         outdated = self._outdated
-        try:
-            await asyncio.to_thread(_delete, outdated)
-        except asyncio.CancelledError:
-            outdated.set()
-            raise
+        await walk_in_thread(
+            lambda conntrack: takewhile(lambda _: not outdated.is_set(), conntrack.forget_ended())
+        )
         if not outdated.is_set():
             self.due.clear()
             self.is_pending, self.needs_copies = False, True
-
-
-def _delete(outdated: threading.Event) -> None:
-    with contextlib.closing(ConntrackClient()) as conntrack:
-        for _ in conntrack.forget_ended():
-            if outdated.is_set():
-                return

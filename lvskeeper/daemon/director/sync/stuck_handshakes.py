@@ -1,0 +1,46 @@
+"""Gives a FULLNAT connection another local port if its server still has the first in TIME_WAIT.
+
+A new master may not know that the peer has just used that port. The server answers the SYN with an
+ACK, and with ``tcp_rfc1337`` it does so however often the client tries.
+"""
+
+import asyncio
+import time
+from collections.abc import Iterator
+from math import inf
+from typing import Final, final
+
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.sync.ended_connections import SHARE, walk_in_thread
+from lvskeeper.typing_compat import override
+
+TIME_WAIT: Final = 70
+"""Seconds; Linux keeps such a port for 60, and its timer may be late."""
+INTERVAL: Final = 0.5
+"""Seconds between two searches; a client repeats its SYN after one."""
+
+
+@final
+class StuckHandshakes(Component):
+    """Searches connection tracking for :data:`TIME_WAIT` seconds after a take-over."""
+
+    def __init__(self, director: Director) -> None:
+        super().__init__(director)
+        self._until = -inf
+        self._due = asyncio.Event()
+
+    def follow_take_over(self) -> None:
+        """Note that this director has become master of an instance."""
+        self._until = time.monotonic() + TIME_WAIT
+        self._due.set()
+
+    @override
+    def jobs(self) -> Iterator[Job]:
+        yield Job("stuck handshakes", self._search, INTERVAL, SHARE, wait=self._due.wait)
+
+    async def _search(self) -> None:
+        sync = self._director.spec.state_sync
+        if sync and sync.tracks:
+            await walk_in_thread(lambda conntrack: conntrack.replace_stuck(TIME_WAIT))
+        if time.monotonic() >= self._until:
+            self._due.clear()
