@@ -107,7 +107,7 @@ def _instances(built: Built, given: StateSync, at: Directive) -> Iterator[Diagno
 
 def _delay(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic]:
     if given.copy_after and not built.config.copy_delay:
-        message = "copy_after has no effect: with FNAT, VRRP must move all addresses together"
+        message = "copy_after has no effect unless VRRP moves all addresses together"
         hint = "Use one vrrp_instance, or put all instances into one vrrp_sync_group."
         yield warning(Code.STATE_SYNC, place(at, "copy_after", word=0), message, hint)
     elif given.copy_after and any(server.announce for server in built.config.served):

@@ -507,19 +507,24 @@ class Config(Model, frozen=True):
         return {entry.address for instance in instances for entry in instance.held}
 
     @property
+    def may_split(self) -> bool:
+        """Whether a director can lose one VRRP instance and keep another."""
+        instances, groups = (self.vrrp.instances, self.vrrp.groups) if self.vrrp else ((), ())
+        names = {instance.name for instance in instances}
+        return len(names) > 1 and not any(names <= set(group.group) for group in groups)
+
+    @property
     def copy_delay(self) -> float:
         """The ``copy_after`` that is in effect.
 
-        The peer does not know the local ports of short FULLNAT connections, so a director must
-        delete their entries when its local addresses move. It does that only as a backup.
+        The peer does not know the ports that source NAT gave to short connections, so a director
+        must delete their entries when its addresses move. It does that only as a backup.
         """
-        if self.state_sync is None:
+        if self.state_sync is None or self.may_split:
             return 0.0
-        instances, groups = (self.vrrp.instances, self.vrrp.groups) if self.vrrp else ((), ())
-        names = {instance.name for instance in instances}
-        moves_whole = len(names) == 1 or any(names <= set(group.group) for group in groups)
+        has_vrrp = self.vrrp and self.vrrp.instances
         has_lips = any("FNAT" in server.methods and not server.announce for server in self.served)
-        return self.state_sync.copy_after if moves_whole or not has_lips else 0.0
+        return self.state_sync.copy_after if has_vrrp or not has_lips else 0.0
 
     @property
     def empty(self) -> bool:

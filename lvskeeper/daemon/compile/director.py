@@ -204,6 +204,7 @@ def _state_sync(config: Config) -> StateSyncSpec | None:
         copy_after=config.copy_delay,
         tracks=not methods or not methods <= KEEP_ADDRESS,
         direct=not methods.isdisjoint(KEEP_ADDRESS),
+        may_split=config.may_split,
         by_vrrp=bool(config.vrrp and config.vrrp.instances) and not cluster,
     )
     if given.external:

@@ -469,6 +469,7 @@ class Reconciler:
         """Send connections to the peer as a master, and receive them otherwise."""
         if role.has_lost(self._ipvs_sync.role):
             self.young.follow_loss()
+            self._stuck_handshakes.follow_loss()
         if role.masters > self._ipvs_sync.role.masters:
             self._stuck_handshakes.follow_take_over()
         self._ipvs_sync.role = role

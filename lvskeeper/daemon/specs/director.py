@@ -245,6 +245,8 @@ class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
     """Whether any service needs conntrackd; DR and TUN services need only IPVS's sync daemon."""
     direct: bool = False
     """Whether any service has DR or TUN."""
+    may_split: bool = False
+    """Whether each director of a pair can be master of some instances."""
     by_vrrp: bool = False
     """Whether this director serves only while it is master of a VRRP instance."""
 

@@ -300,14 +300,14 @@ class ConntrackClient:
             self._channel.batch(request(CT_NEW, flags, sequence, family, reservation), sequence)
 
     def forget_ended(self) -> Iterator[None]:
-        """Delete FULLNAT's ended connections and reserved ports; yield as :meth:`mark_ended`."""
+        """Delete reserved ports and ended connections with source NAT; yield after each entry."""
         try:
             for family in Family:
                 sequence, ended = self._channel.sequence(), []
                 message = request(CT_GET, NLM_F_DUMP, sequence, family)
                 for found in self._entries(message, sequence):
                     state = _tcp_info(found).get(TCP_STATE)
-                    if state == TCP_RESERVED or (state in TCP_ENDED and _is_fullnat(found, family)):
+                    if state == TCP_RESERVED or (state in TCP_ENDED and _has_source_nat(found)):
                         ended.append(identity_of(found))
                     yield
                 for identity in ended:
@@ -454,8 +454,12 @@ def is_injected(found: Mapping[int, bytes]) -> bool:
     return ENTRY_COOKIE in found and bool(bypasses_ipvs or not _had_cookie(found))
 
 
+def _has_source_nat(found: Mapping[int, bytes]) -> bool:
+    return bool(int.from_bytes(found[ENTRY_STATUS]) & SOURCE_NAT) and ENTRY_ZONE not in found
+
+
 def _is_fullnat(found: Mapping[int, bytes], family: Family) -> bool:
-    if not int.from_bytes(found[ENTRY_STATUS]) & SOURCE_NAT or ENTRY_ZONE in found:
+    if not _has_source_nat(found):
         return False
     return ends_of(found[TUPLE_ORIGINAL], family)[1] != ends_of(found[TUPLE_REPLY], family)[0]
 

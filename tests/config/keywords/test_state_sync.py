@@ -164,15 +164,17 @@ def test_a_delay_in_a_cluster_is_reported() -> None:
         ("FNAT", "AB", "", 0),
         ("FNAT", "ABC", "AB", 0),
         ("FNAT", "", "", 0),
-        ("NAT", "AB", "", 1),
+        ("NAT", "AB", "", 0),
+        ("NAT", "", "", 1),
     ],
 )
-def test_fullnat_delays_copies_only_if_all_instances_move_together(kind, instances, group, delay):
+def test_copies_are_delayed_only_if_all_instances_move_together(kind, instances, group, delay):
     text = block(f"{LINK}{PEER}copy_after 1") + SERVED.replace("FNAT", kind)
     text += "".join(map(instance, instances))
     if group:
         text += "\n".join(("vrrp_sync_group all {", "group {", *group, "}", "}"))
     assert compiled(text).copy_after == delay
+    assert compiled(text).may_split is bool(instances and not delay)
     assert ((Code.STATE_SYNC, "copy_after") in diagnose(text)) is (not delay)
 
 

@@ -97,7 +97,7 @@ class ConntrackSync(Component):
         self._active: bool | None = None
         self._others = False
         """Whether this director is master of other instances than the followed one."""
-        self._role_changed = False
+        self._is_alone = self._role_changed = False
         self._role_since = -inf
         self._new_role = asyncio.Event()
         self._sentinel = Sentinel()
@@ -166,6 +166,8 @@ class ConntrackSync(Component):
     def _free_ports(self) -> None:
         """Have the ports of ended connections freed, unless this director only receives."""
         spec = self._wanted
+        moves_whole = spec is not None and spec.by_vrrp and not spec.may_split
+        self._ended.may_reserve = moves_whole and (self._active or self._others)
         if spec is not None and spec.tracks and self._part(spec) is not ExchangeRole.BACKUP:
             self._ended.due.set()
 
@@ -240,7 +242,7 @@ class ConntrackSync(Component):
         After a take-over, the connections from the peer become this director's own, so that a
         restarted peer receives them. A director that stops being master must stop sending at once.
         """
-        self._ended.is_alone = alone
+        self._is_alone = alone
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
             self._young.resume()
@@ -338,7 +340,7 @@ class ConntrackSync(Component):
     async def pull(self) -> None:
         """Ask the peer for all its connections. :meth:`poll` reports a failed conntrackd."""
         async with self._polling:
-            if self._running and not self._ended.is_alone:
+            if self._running and not self._is_alone:
                 with contextlib.suppress(OperatorError, OSError):
                     await self._process.control.query(Request.PULL_FROM_PEER)
 

@@ -23,14 +23,14 @@ class EndedConnections:
 
     def __init__(self) -> None:
         self.due: Final = asyncio.Event()
-        self.is_alone = False
-        """Whether no peer serves; otherwise a reserved port could clash with its next copy."""
+        self.may_reserve = False
+        """A reserved port would clash with the peer's copies, and only a backup deletes it."""
 
     async def free_ports(self) -> None:
         """Mark ended connections in conntrack; after an :class:`OperatorError` it stays due."""
         self.due.clear()
         try:
-            await walk_in_thread(lambda conntrack: conntrack.mark_ended(lambda: self.is_alone))
+            await walk_in_thread(lambda conntrack: conntrack.mark_ended(lambda: self.may_reserve))
         except BaseException:
             self.due.set()
             raise

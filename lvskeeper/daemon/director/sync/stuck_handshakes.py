@@ -34,13 +34,17 @@ class StuckHandshakes(Component):
         self._until = time.monotonic() + TIME_WAIT
         self._due.set()
 
+    def follow_loss(self) -> None:
+        """End the search, because the peer chooses the ports now."""
+        self._until = -inf
+
     @override
     def jobs(self) -> Iterator[Job]:
         yield Job("stuck handshakes", self._search, INTERVAL, SHARE, wait=self._due.wait)
 
     async def _search(self) -> None:
         sync = self._director.spec.state_sync
-        if sync and sync.tracks:
-            await walk_in_thread(lambda conntrack: conntrack.replace_stuck(TIME_WAIT))
         if time.monotonic() >= self._until:
             self._due.clear()
+        elif sync and sync.tracks and sync.by_vrrp and not sync.may_split:
+            await walk_in_thread(lambda conntrack: conntrack.replace_stuck(TIME_WAIT))

@@ -768,6 +768,17 @@ def test_the_port_of_an_ended_connection_works_at_the_new_master(
     run(work())
 
 
+def test_a_backup_forgets_the_ended_connections_of_a_gateway_too(pair):
+    entry = "-p tcp -s 192.0.2.98 -d 192.0.2.99 --dport 25"
+    for port, state in enumerate(("TIME_WAIT", "ESTABLISHED"), 2000):
+        details = f"--sport {port} --state {state} -t 120 --src-nat 192.0.2.97"
+        pair.run("b", f"conntrack -I {entry} {details}")
+    with pair.inside("b"), contextlib.closing(ConntrackClient()) as conntrack:
+        list(conntrack.forget_ended())
+    (left,) = pair.run("b", f"conntrack -L {entry}").splitlines()
+    assert "ESTABLISHED" in left
+
+
 @contextlib.asynccontextmanager
 async def hiding_master(pair):
     """Yield both sides when the kernel of the master ``a`` has one hidden connection."""
