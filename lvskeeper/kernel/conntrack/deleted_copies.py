@@ -9,6 +9,7 @@ from typing import Final, final
 
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.listeners import DESTROY
+from lvskeeper.kernel.netlink.channel import SOL_NETLINK
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER
 from lvskeeper.kernel.system.sockets import AND, EQUAL, LOAD, RETURN, Instruction, attach_filter
 from lvskeeper.netlink import ATTRIBUTE
@@ -18,7 +19,7 @@ _FIND, _FIND_NESTED = 0xFFFFF00C, 0xFFFFF010
 """``SKF_AD_NLATTR`` and ``SKF_AD_NLATTR_NEST`` load the offset of the attribute X, or 0."""
 _SENDER: Final = 12
 """The offset of ``nlmsg_pid``, which is 0 for the kernel."""
-_SOL_NETLINK, _NO_ENOBUFS = 270, 5
+_NO_ENOBUFS: Final = 5
 _DROP, _PASS = (RETURN, 0, 0, 0), (RETURN, 0, 0, FIRST)
 
 
@@ -51,7 +52,7 @@ class DeletedCopies:
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
         self._socket: Final = socket.socket(socket.AF_NETLINK, kind, NETLINK_NETFILTER)
         try:
-            self._socket.setsockopt(_SOL_NETLINK, _NO_ENOBUFS, 1)
+            self._socket.setsockopt(SOL_NETLINK, _NO_ENOBUFS, 1)
             attach_filter(self._socket, _filter())
             self._socket.bind((0, DESTROY))
         except OSError:
