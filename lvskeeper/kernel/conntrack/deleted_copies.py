@@ -20,7 +20,8 @@ _FIND, _FIND_NESTED = 0xFFFFF00C, 0xFFFFF010
 _SENDER: Final = 12
 """The offset of ``nlmsg_pid``, which is 0 for the kernel."""
 _NO_ENOBUFS: Final = 5
-_DROP, _PASS = (RETURN, 0, 0, 0), (RETURN, 0, 0, FIRST)
+_DROP, _PASS = (RETURN, 0, 0, 0), (RETURN, 0, 0, 0xFFFFFFFF)
+"""A smaller length would also cut the event for the other listeners, which share it."""
 
 
 def _find(kind: int, *inner: int, otherwise: Instruction) -> list[Instruction]:
