@@ -20,7 +20,7 @@ from lvskeeper.lab.wire import Advert, Announced, Seen, Wire
 CONF: Final = Path(__file__).parents[2] / "conf/pair"
 VIP4: Final = "192.0.2.100"
 VIP6: Final = "2001:db8:c::100"
-WEB, ECHO = 8080, 5353
+WEB, SECOND_WEB, ECHO = 8080, 8088, 5353
 """Ports of the real servers, TCP and UDP."""
 PRIORITIES: Final = {1: 150, 2: 100}
 FENCE_TIMEOUT: Final = 6.0
@@ -110,7 +110,7 @@ class Pair:
             for number in PRIORITIES
         }
         self.servers: Final = [
-            Server(space, f"rs{number}", http=[WEB], udp=[ECHO])
+            Server(space, f"rs{number}", http=[WEB, SECOND_WEB], udp=[ECHO])
             for number, space in enumerate(self.lab.servers, 1)
         ]
         self.wire: Final = Wire(self.lab.client)

@@ -30,7 +30,7 @@ from lvskeeper.lab.clients.survivors import (
 )
 from lvskeeper.lab.clients.traffic import OWN_PORTS
 from lvskeeper.lab.netns import inside, set_sysctls
-from lvskeeper.lab.pair import ECHO, PRIORITIES, VIP4, VIP6, WEB, Pair
+from lvskeeper.lab.pair import ECHO, PRIORITIES, SECOND_WEB, VIP4, VIP6, WEB, Pair
 from lvskeeper.lab.topology import BACK, FRONT, local_addresses, real_server
 
 SYNC: Final = "sync"
@@ -87,7 +87,7 @@ KINDS: Final[Mapping[str, Kind]] = {
 } | {"UDP": Kind(Datagrams, VIP4, 89), "UDP" + OVER6: Kind(Datagrams, VIP6, 89)}
 _SERVED: Final[Mapping[int, tuple[int, str]]] = {
     80: (WEB, ""),
-    81: (WEB, "  syn_proxy\n"),
+    81: (SECOND_WEB, "  syn_proxy\n"),  # with WEB, `copy_after` would not apply to port 80
     82: (SPEAKER, ""),
     83: (DOWNLOAD, ""),
     84: (DOWNLOAD, "  syn_proxy\n"),

@@ -114,6 +114,12 @@ def _delay(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic
         message = "whenever a node joins or returns, the other nodes lose some young connections"
         hint = "Remove copy_after in a cluster, unless its clients connect again by themselves."
         yield warning(Code.STATE_SYNC_LOSES, place(at, "copy_after", word=0), message, hint)
+    if built.config.copy_delay and any(
+        server.syn_proxy is True and "FNAT" in server.methods for server in built.config.served
+    ):
+        message = "copy_after has no effect on the real servers of FNAT behind syn_proxy"
+        hint = "If they have many short connections, give syn_proxy a rate: syn_proxy above 5000/s."
+        yield warning(Code.STATE_SYNC, place(at, "copy_after", word=0), message, hint)
 
 
 def _pools(built: Built) -> Iterator[Diagnostic]:

@@ -11,7 +11,7 @@ over netlink reports the whole entry, so conntrackd copies it.
 - If the set is full, or the daemon does not renew its lease, new connections are copied at once.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Final, final
 
 from lvskeeper.core.fullnat.timed_sets import (
@@ -22,6 +22,8 @@ from lvskeeper.core.fullnat.timed_sets import (
     table_text,
     timed_set,
 )
+from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.units import format_address
 
 TABLE: Final = "lvskeeper_young"
 SETS: Final = {4: "young4", 16: "young6"}
@@ -66,9 +68,9 @@ _FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
 _FAMILIES: Final = {4: ("ip", "ipv4_addr"), 16: ("ip6", "ipv6_addr")}
 
 
-def render(delay: float) -> str:
-    """Return the table for a *delay* in seconds."""
-    return table_text(TABLE, _lines(delay))
+def render(delay: float, exempt: Collection[DestKey] = ()) -> str:
+    """Return the table for a *delay* in seconds, which does not apply to the *exempt* servers."""
+    return table_text(TABLE, _lines(delay, exempt))
 
 
 def render_remainder() -> str:
@@ -97,7 +99,7 @@ def _has(labels: int, bit: int) -> bool:
     return bool(labels >> bit & 1)
 
 
-def _lines(delay: float) -> Iterator[str]:
+def _lines(delay: float, exempt: Collection[DestKey]) -> Iterator[str]:
     """Yield the table's lines.
 
     Each test counts (tests/bench/sync_cost.py), so the usual cases come first. The rules with
@@ -117,7 +119,7 @@ def _lines(delay: float) -> Iterator[str]:
     yield from chain_lines("copy", [_COPY])
     yield from chain_lines("settle", [f"ct label set {SETTLED} {_REPORT_END_AFTER_HANDSHAKE}"])
     yield from _lease_lines()
-    yield from _opening_lines(updates)
+    yield from _opening_lines(updates, exempt)
     yield from _closing_lines(updates)
     waiting = f"ct label == {DELAYED} | {SETTLED}"
     flagged = (
@@ -154,12 +156,23 @@ def _lease_lines() -> list[str]:
     return chain_lines("lease", (f"meta mark {mark:#x} {action}" for mark, action in actions))
 
 
-def _opening_lines(updates: Iterable[str]) -> Iterator[str]:
+def _exemptions(servers: Collection[DestKey]) -> Iterator[str]:
+    """Yield matches for packets to *servers*; the port 0 stands for all."""
+    for size, (ip, _) in _FAMILIES.items():
+        ends = sorted((format_address(host), port) for host, port in servers if len(host) == size)
+        if with_port := ", ".join(f"{host} . {port}" for host, port in ends if port):
+            yield f"{ip} daddr . tcp dport {{ {with_port} }}"
+        if without_port := ", ".join(host for host, port in ends if not port):
+            yield f"{ip} daddr {{ {without_port} }}"
+
+
+def _opening_lines(updates: Iterable[str], exempt: Collection[DestKey]) -> Iterator[str]:
     first = "ct status & confirmed == 0 ct zone 0"
     delay = f"ct label set {DELAYED}"
     opening = (
         f"{_FLAGS} & {_ACK} != 0 accept",
         "meta skuid >= 0 accept",  # the machine's own connections
+        *(f"{first} {match} accept" for match in _exemptions(exempt)),
         f"{first} meta l4proto @{HIDING} {delay} {_REPORT_END} accept",
         f"{first} meta l4proto @{ALIVE} {delay} ct label set {_VISIBLE} {_REPORT_BOTH_ENDS} accept",
         f"ct label {SETTLED} goto copy",  # a new connection continues the entry of an old one

@@ -39,6 +39,7 @@ class Risk(StrEnum):
     OVERRUN = "connections came faster than conntrackd could read, within the last minute"
     FAILED = "messages to or from the peer failed within the last minute"
     REFUSED = "this kernel refused entries of the peer within the last minute"
+    DELETED = "IPVS deleted copies faster than the peer may send them again, within the last minute"
     DELAYED = "some connections that are older than `copy_after` are not copied yet"
     UNTRACKED = "net.ipv4.vs.conntrack is 0, so connections through NAT are not copied"
     UNSYNCED = (
@@ -111,6 +112,10 @@ class Outlook:
         """Note that the master is about to send all its connections, which this kernel lacks."""
         self._refill, self._flushed = _Mark(now, None), self._flushed or flushed
         self._is_settled = False
+
+    def on_deleted_copies(self, now: float) -> None:
+        """Note that this kernel lacks copies which the peer is not asked for yet."""
+        self._seen[Risk.DELETED] = now
 
     def on_poll(self, facts: Facts, now: float) -> bool:
         """Process *facts* as of *now* (seconds, monotonic); return whether the risks changed."""

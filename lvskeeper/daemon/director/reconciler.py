@@ -40,6 +40,7 @@ from lvskeeper.daemon.director.redispatch.handshakes import Handshakes
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
 from lvskeeper.daemon.director.rules.hold_hooks import HoldHooks
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
+from lvskeeper.daemon.director.rules.reused_ports import ReusedPorts
 from lvskeeper.daemon.director.rules.server_tcp_options import ServerTcpOptions
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
 from lvskeeper.daemon.director.services.client_resets import ClientResets
@@ -184,7 +185,8 @@ class Reconciler:
             self.young,
             self._hold_hooks,
             self._stuck_handshakes,
-            LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync.pull),
+            LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync),
+            ReusedPorts(self, self.nft_ruleset),
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
 

@@ -5,7 +5,7 @@ entries belong to the network namespace of the thread that makes the first call.
 """
 
 import errno
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from struct import pack
 from typing import Final, NamedTuple, NoReturn, final
@@ -52,12 +52,6 @@ TCP_ENDED: Final = frozenset({b"\7", b"\10"})
 """``TCP_CONNTRACK_TIME_WAIT`` and ``TCP_CONNTRACK_CLOSE``."""
 TCP_OPENING: Final = frozenset({b"\1", b"\2"})
 """``TCP_CONNTRACK_SYN_SENT`` and ``TCP_CONNTRACK_SYN_RECV``."""
-TCP_STUCK: Final = frozenset({b"\1", b"\10"})
-"""``SYN_SENT`` and ``CLOSE``: the states after an ACK to a SYN, and after the client's RST."""
-TCP_RESERVED: Final = b"\0"
-"""``TCP_CONNTRACK_NONE``, which no packet leaves behind, and conntrackd does not send."""
-CLOSE_INIT: Final = 4
-"""``IP_CT_TCP_FLAG_CLOSE_INIT``."""
 ENTRY_TIMEOUT: Final = 7
 ENTRY_ID: Final = 12
 ENTRY_ZONE: Final = 18
@@ -90,9 +84,7 @@ def status_filter(status: int, mask: int) -> bytes:
     return attribute(ENTRY_STATUS, status.to_bytes(4)) + attribute(STATUS_MASK, mask.to_bytes(4))
 
 
-_ANSWERED: Final = SEEN_REPLY | SOURCE_NAT, SEEN_REPLY | SOURCE_NAT | ASSURED | DESTINATION_NAT
-"""Status and mask of a handshake through IPVS and FULLNAT to which the server has replied."""
-_WITH_DESTINATION_NAT: Final = status_filter(DESTINATION_NAT, DESTINATION_NAT)
+WITH_DESTINATION_NAT: Final = status_filter(DESTINATION_NAT, DESTINATION_NAT)
 
 
 class Tracked(NamedTuple):
@@ -120,8 +112,9 @@ class Translated(NamedTuple):
 class ConntrackClient:
     """One kernel's connection tracking.
 
-    Every method raises :class:`~lvskeeper.errors.OperatorError` if the kernel refuses or does not
-    answer. Kernels without ``nf_conntrack_netlink`` do not answer.
+    The methods raise :class:`~lvskeeper.errors.OperatorError` if the kernel refuses or does not
+    answer; those that take raw attributes leave the errors of netlink to the caller. Kernels
+    without ``nf_conntrack_netlink`` do not answer.
     """
 
     def __init__(self, factory: SocketFactory = open_netfilter_socket) -> None:
@@ -183,7 +176,7 @@ class ConntrackClient:
         family = Family.of(server.address)
         try:
             matching = map(identity_of, self._leading_to(protocol, service, server))
-            return sum(self._change(CT_DELETE, body, family) for body in list(matching))
+            return sum(self.change(CT_DELETE, body, family) for body in list(matching))
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
@@ -197,14 +190,12 @@ class ConntrackClient:
         deleted = 0
         try:
             for family in {key.family for key in services}:
-                sequence, stale = self._channel.sequence(), []
-                for found in self._entries(
-                    request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence
-                ):
+                stale = []
+                for found in self.dump(only, family):
                     status = int.from_bytes(found.get(ENTRY_STATUS, b""))
                     if not status & unset and _needs_translation(found, family, services):
                         stale.append(identity_of(found))
-                deleted += sum(self._change(CT_DELETE, body, family) for body in stale)
+                deleted += sum(self.change(CT_DELETE, body, family) for body in stale)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
         return deleted
@@ -214,105 +205,18 @@ class ConntrackClient:
 
         Without *service*, it is found by its replies, which must have no source NAT.
         """
-        family, sequence = Family.of(client.address), self._channel.sequence()
+        family = Family.of(client.address)
         if service is None:
-            key = attribute(TUPLE_REPLY | NESTED, _tuple(Protocol.TCP, server, client, family))
+            key = attribute(TUPLE_REPLY | NESTED, pack_tuple(Protocol.TCP, server, client, family))
         else:
-            key = attribute(TUPLE_ORIGINAL | NESTED, _tuple(Protocol.TCP, client, service, family))
+            key = attribute(
+                TUPLE_ORIGINAL | NESTED, pack_tuple(Protocol.TCP, client, service, family)
+            )
         try:
-            parts = self._channel.call(request(CT_GET, 0, sequence, family, key), sequence)
-            for data, start, end in parts:
-                found = attributes(data, start + FIRST, end)
+            if found := self.get(key, family):
                 replied = int.from_bytes(found[ENTRY_STATUS]) & SEEN_REPLY
                 if not replied and ends_of(found[TUPLE_REPLY], family)[0] == server:
-                    self._change(CT_DELETE, identity_of(found), family)
-        except (NetlinkError, NetlinkLostError, CodecError) as error:
-            if not (isinstance(error, NetlinkError) and error.number == errno.ENOENT):
-                refuse("connections", error)
-
-    def mark_ended(self, may_reserve: Callable[[], bool] = lambda: False) -> Iterator[None]:
-        """Let a new SYN replace each ended TCP connection with destination NAT.
-
-        The kernel allows that only if it has seen which side closed the connection. Behind SYN
-        cookies it tracks no SYN, and a copy accepts any ACK, so such an entry is deleted. With
-        *may_reserve*, its local port stays taken, as it is on the server.
-
-        This walks the whole table, and yields after each entry, so that the caller can give up.
-        """
-        flags = attribute(TCP_FLAGS_ORIGINAL, bytes((CLOSE_INIT, CLOSE_INIT)))  # flags and mask
-        change = attribute(PROTOCOL_INFO | NESTED, attribute(INFO_TCP | NESTED, flags))
-        try:
-            for family in Family:
-                sequence, ended = self._channel.sequence(), []
-                message = request(CT_GET, NLM_F_DUMP, sequence, family, _WITH_DESTINATION_NAT)
-                for found in self._entries(message, sequence):
-                    if _has_ended_unseen(found):
-                        reservation = _reservation(found, family) if _had_cookie(found) else None
-                        ended.append((identity_of(found), reservation))
-                    yield
-                for identity, reservation in ended:
-                    if reservation is None:
-                        self._change(CT_NEW, identity + change, family)
-                    elif self._change(CT_DELETE, identity, family) and may_reserve():
-                        self._reserve(reservation, family)
-                    yield
-        except (NetlinkError, NetlinkLostError, CodecError) as error:
-            refuse("connections", error)
-
-    def replace_stuck(self, seconds: int) -> Iterator[None]:
-        """Reserve the local ports of FULLNAT's answered but failed handshakes for *seconds*.
-
-        The next SYN then gets another port. It yields as :meth:`mark_ended` does.
-        """
-        only, timeout = status_filter(*_ANSWERED), {ENTRY_TIMEOUT: seconds.to_bytes(4)}
-        try:
-            for family in Family:
-                sequence, stuck = self._channel.sequence(), []
-                message = request(CT_GET, NLM_F_DUMP, sequence, family, only)
-                for found in self._entries(message, sequence):
-                    if _is_stuck(found, family):
-                        stuck.append((identity_of(found), _reservation(found | timeout, family)))
-                    yield
-                for identity, reservation in stuck:
-                    is_still_stuck = _is_stuck(self._get(identity, family), family)
-                    if is_still_stuck and self._change(CT_DELETE, identity, family):
-                        self._reserve(reservation, family)
-                    yield
-        except (NetlinkError, NetlinkLostError, CodecError) as error:
-            refuse("connections", error)
-
-    def _get(self, identity: bytes, family: Family) -> dict[int, bytes]:
-        """Return the attributes of an entry; none if it has ended."""
-        sequence = self._channel.sequence()
-        try:
-            message = request(CT_GET, 0, sequence, family, identity)
-            ((data, start, end),) = self._channel.call(message, sequence)
-        except NetlinkError as error:
-            if error.number == errno.ENOENT:
-                return {}
-            raise
-        return attributes(data, start + FIRST, end)
-
-    def _reserve(self, reservation: bytes, family: Family) -> None:
-        """Create the entry, unless the table is full or a new connection has taken the port."""
-        if reservation:
-            flags, sequence = NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, self._channel.sequence()
-            self._channel.batch(request(CT_NEW, flags, sequence, family, reservation), sequence)
-
-    def forget_ended(self) -> Iterator[None]:
-        """Delete reserved ports and ended connections with source NAT; yield after each entry."""
-        try:
-            for family in Family:
-                sequence, ended = self._channel.sequence(), []
-                message = request(CT_GET, NLM_F_DUMP, sequence, family)
-                for found in self._entries(message, sequence):
-                    state = _tcp_info(found).get(TCP_STATE)
-                    if state == TCP_RESERVED or (state in TCP_ENDED and _has_source_nat(found)):
-                        ended.append(identity_of(found))
-                    yield
-                for identity in ended:
-                    self._change(CT_DELETE, identity, family)
-                    yield
+                    self.change(CT_DELETE, identity_of(found), family)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
@@ -321,12 +225,10 @@ class ConntrackClient:
         number = attribute(TUPLE_PROTOCOL | NESTED, attribute(PROTOCOL_NUMBER, bytes((protocol,))))
         flags = attribute(FILTER_ORIGINAL_FLAGS, pack("=I", FILTER_PROTOCOL))
         only = attribute(TUPLE_ORIGINAL | NESTED, number) + attribute(FILTER | NESTED, flags)
-        only += _WITH_DESTINATION_NAT if only_copies else b""
+        only += WITH_DESTINATION_NAT if only_copies else b""
         try:
             for family in Family:
-                sequence = self._channel.sequence()
-                dump = request(CT_GET, NLM_F_DUMP, sequence, family, only)
-                for found in self._entries(dump, sequence):
+                for found in self.dump(only, family):
                     entry = _read_translated(found, family, protocol)
                     if entry and (entry.is_copy or not only_copies):
                         yield entry
@@ -346,9 +248,9 @@ class ConntrackClient:
         self, kind: int, protocol: Protocol, client: DestKey, service: DestKey, more: bytes = b""
     ) -> None:
         family = Family.of(client.address)
-        key = attribute(TUPLE_ORIGINAL | NESTED, _tuple(protocol, client, service, family))
+        key = attribute(TUPLE_ORIGINAL | NESTED, pack_tuple(protocol, client, service, family))
         try:
-            self._change(kind, key + more, family)
+            self.change(kind, key + more, family)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
@@ -399,7 +301,29 @@ class ConntrackClient:
                     if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
                         yield attributes(data, start + FIRST, end)
 
-    def _change(self, kind: int, body: bytes, family: Family) -> bool:
+    def dump(self, only: bytes, family: Family) -> Iterator[dict[int, bytes]]:
+        """Yield the attributes of the entries that pass the filter *only*."""
+        sequence = self._channel.sequence()
+        return self._entries(request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence)
+
+    def get(self, identity: bytes, family: Family) -> dict[int, bytes]:
+        """Return the attributes of an entry; none if it has ended."""
+        sequence = self._channel.sequence()
+        try:
+            message = request(CT_GET, 0, sequence, family, identity)
+            ((data, start, end),) = self._channel.call(message, sequence)
+        except NetlinkError as error:
+            if error.number == errno.ENOENT:
+                return {}
+            raise
+        return attributes(data, start + FIRST, end)
+
+    def try_to_create(self, body: bytes, family: Family) -> None:
+        """Create an entry, unless the table is full or already has one of its tuples."""
+        flags, sequence = NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, self._channel.sequence()
+        self._channel.batch(request(CT_NEW, flags, sequence, family, body), sequence)
+
+    def change(self, kind: int, body: bytes, family: Family) -> bool:
         """Change or delete one entry; return false if it has ended in the meantime."""
         sequence = self._channel.sequence()
         try:
@@ -431,7 +355,8 @@ def _leads_to(
     )
 
 
-def _tcp_info(found: Mapping[int, bytes]) -> Mapping[int, bytes]:
+def tcp_info(found: Mapping[int, bytes]) -> Mapping[int, bytes]:
+    """Return the attributes of an entry's TCP state; none for other protocols."""
     for kind in (PROTOCOL_INFO, INFO_TCP):
         inner = found.get(kind, b"")
         found = attributes(inner, 0, len(inner))
@@ -440,54 +365,18 @@ def _tcp_info(found: Mapping[int, bytes]) -> Mapping[int, bytes]:
 
 def is_open(found: Mapping[int, bytes]) -> bool:
     """Return whether an entry is a TCP connection between its handshake and its end."""
-    return _tcp_info(found).get(TCP_STATE) not in {None, *TCP_OPENING, *TCP_ENDED}
+    return tcp_info(found).get(TCP_STATE) not in {None, *TCP_OPENING, *TCP_ENDED}
 
 
 def has_ended(found: Mapping[int, bytes]) -> bool:
     """Return whether an entry is a TCP connection that is closed or reset."""
-    return _tcp_info(found).get(TCP_STATE) in TCP_ENDED
+    return tcp_info(found).get(TCP_STATE) in TCP_ENDED
 
 
 def is_injected(found: Mapping[int, bytes]) -> bool:
     """Return whether a program such as conntrackd has created an entry, and not a packet."""
     bypasses_ipvs = int.from_bytes(found.get(ENTRY_STATUS, b"")) & DESTINATION_NAT
     return ENTRY_COOKIE in found and bool(bypasses_ipvs or not _had_cookie(found))
-
-
-def _has_source_nat(found: Mapping[int, bytes]) -> bool:
-    return bool(int.from_bytes(found[ENTRY_STATUS]) & SOURCE_NAT) and ENTRY_ZONE not in found
-
-
-def _is_fullnat(found: Mapping[int, bytes], family: Family) -> bool:
-    if not _has_source_nat(found):
-        return False
-    return ends_of(found[TUPLE_ORIGINAL], family)[1] != ends_of(found[TUPLE_REPLY], family)[0]
-
-
-def _is_stuck(found: Mapping[int, bytes], family: Family) -> bool:
-    status, mask = _ANSWERED
-    return (
-        int.from_bytes(found.get(ENTRY_STATUS, b"")) & mask == status
-        and _tcp_info(found).get(TCP_STATE) in TCP_STUCK
-        and _is_fullnat(found, family)
-    )
-
-
-def _reservation(found: Mapping[int, bytes], family: Family) -> bytes:
-    """Return an entry that only occupies the local port of *found*; nothing without FULLNAT."""
-    if not _is_fullnat(found, family):
-        return b""
-    server, local, _ = ends_of(found[TUPLE_REPLY], family)
-    return (
-        attribute(TUPLE_ORIGINAL | NESTED, _tuple(Protocol.TCP, local, server, family))
-        + attribute(TUPLE_REPLY | NESTED, found[TUPLE_REPLY])
-        + attribute(ENTRY_TIMEOUT, found.get(ENTRY_TIMEOUT, bytes(4)))
-    )
-
-
-def _has_ended_unseen(found: Mapping[int, bytes]) -> bool:
-    info = _tcp_info(found)
-    return info.get(TCP_STATE) in TCP_ENDED and not info[TCP_FLAGS_ORIGINAL][0] & CLOSE_INIT
 
 
 def _had_cookie(found: Mapping[int, bytes]) -> bool:
@@ -502,7 +391,7 @@ def _read_translated(
     server = ends_of(found.get(TUPLE_REPLY, b""), family)[0]
     if server == service or number != protocol or ENTRY_ZONE in found:
         return None
-    state = _tcp_info(found).get(TCP_STATE)
+    state = tcp_info(found).get(TCP_STATE)
     if state in TCP_OPENING:
         return None
     is_copy = bool(int.from_bytes(found.get(ENTRY_STATUS, b"")) & DESTINATION_NAT)
@@ -543,7 +432,8 @@ def ends_of(data: bytes, family: Family) -> tuple[DestKey, DestKey, int]:
     return source, end(IP_DESTINATION[family], DESTINATION_PORT), number
 
 
-def _tuple(protocol: Protocol, source: DestKey, target: DestKey, family: Family) -> bytes:
+def pack_tuple(protocol: Protocol, source: DestKey, target: DestKey, family: Family) -> bytes:
+    """Return the tuple that :func:`ends_of` reads."""
     hosts = attribute(IP_SOURCE[family], source.address)
     hosts += attribute(IP_DESTINATION[family], target.address)
     ports = attribute(PROTOCOL_NUMBER, bytes((protocol,)))

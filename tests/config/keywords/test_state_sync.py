@@ -149,6 +149,13 @@ def test_a_pool_that_moves_with_the_vips_is_fine() -> None:
     assert diagnose(text) == []
 
 
+@pytest.mark.parametrize("rate", ["", "above 5000/s"])
+def test_a_delay_for_fullnat_behind_permanent_cookies_is_reported(rate) -> None:
+    served = SERVED.replace("protocol TCP", f"protocol TCP\nsyn_proxy {rate}")
+    text = block(f"{LINK}{PEER}copy_after 1") + instance("A", "10.9.0.10", "10.9.0.11") + served
+    assert diagnose(text) == ([] if rate else [(Code.STATE_SYNC, "copy_after")])
+
+
 def test_a_delay_in_a_cluster_is_reported() -> None:
     served = SERVED.replace("protocol TCP", "protocol TCP\nannounce")
     assert (Code.STATE_SYNC_LOSES, "copy_after") in diagnose(

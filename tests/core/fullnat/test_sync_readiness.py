@@ -33,6 +33,15 @@ def test_nothing_is_reported_before_the_peer_is_known() -> None:
     assert outlook.risks is None
 
 
+def test_deleted_copies_count_for_a_while_but_leave_a_backup_ready() -> None:
+    outlook = Outlook()
+    outlook.on_deleted_copies(0.0)
+    outlook.on_poll(FINE, 1.0)
+    assert (outlook.risks, outlook.is_filled) == ((Risk.DELETED,), True)
+    outlook.on_poll(FINE, FAILURE_TIMEOUT)
+    assert outlook.risks == ()
+
+
 def test_every_change_is_reported_once() -> None:
     outlook = Outlook()
     assert outlook.on_poll(FINE, 0.0)

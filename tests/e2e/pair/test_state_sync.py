@@ -4,7 +4,7 @@ VIPs and LIPs move together. Both daemons serve the whole module, and the last t
 away from them: what survived before is cut then.
 """
 
-import asyncio
+import contextlib
 import re
 import socket
 import threading
@@ -15,12 +15,10 @@ from typing import Final
 
 import pytest
 from support.daemon.commands import command
-from support.daemon.lone_component import director_for
 
 from lvskeeper.cli.client import Client
-from lvskeeper.daemon.director.sync.lost_copies import LostCopies
-from lvskeeper.daemon.ipc.channel import SyncRole
-from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
+from lvskeeper.core.fullnat.conntrackd import MIN_REFRESH_INTERVAL
+from lvskeeper.kernel.conntrack.deleted_copies import DeletedCopies
 from lvskeeper.lab import warm
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import TIMEOUT
@@ -105,7 +103,7 @@ def hand_over(site: SyncedPair) -> None:
 
 def test_a_handover_copies_the_connections_that_are_too_young(site: SyncedPair) -> None:
     copy_after(site, 30)
-    active, kinds = site.active, ("idle", "server speaks" + COOKIES + OVER6)
+    active, kinds = site.active, ("idle", "upload" + COOKIES + OVER6)
     wait_until(lambda: "expires" in site.run(active, "nft", LEASE), "connections may wait")
     with site.open_connections(kinds, 3, fresh_ports=True) as clients:
         view = sync_view(site, active)
@@ -143,42 +141,60 @@ def test_only_a_settled_master_does_without_the_hold_and_no_move_shortens_a_time
         assert RulesetRepaired.NAME not in {event.name for event in daemon.events(since=mark)}
 
 
-def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: SyncedPair) -> None:
-    def replies(number):
-        listing = site.run(number, "conntrack", "-L", "-p", "tcp", "-d", VIP4, *OPEN)
-        return set(re.findall(r"dport=80 src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)", listing))
-
-    backup = 3 - site.active
-    site.stop(backup)
-    with site.open_connections(("idle",), 3, fresh_ports=True) as clients:
-        wanted = replies(3 - backup) - replies(backup)
-        for server, lip, server_port, port in wanted:
-            leftover = (
-                f"conntrack -I -p tcp -s 192.0.2.99 -d {VIP4} --sport {port} --dport 80 -t 120 "
-                f"--state TIME_WAIT --dst-nat {server}:{server_port} --src-nat {lip}:{port}"
-            )
-            site.run(backup, *leftover.split())
-        site.pair.restart_director(backup)
-        wait_until(lambda: wanted <= replies(backup), "the copies have the master's ports")
-        wait_until(lambda: is_ready(site), "both directors keep connections")
-        hand_over(site)
-        assert (len(wanted), clients.survivors()) == (3, {"idle": 3})
-
-
-def connect_from(site: SyncedPair, own_port: int, port: int) -> socket.socket:
-    client = inside(site.pair.lab.client.name, socket.socket)
+def connect_from(site: SyncedPair, own_port: int, port: int, vip: str = VIP4) -> socket.socket:
+    family = socket.AF_INET6 if ":" in vip else socket.AF_INET
+    client = inside(site.pair.lab.client.name, lambda: socket.socket(family))
     client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     client.settimeout(TIMEOUT)
     client.bind(("", own_port))
-    wait_until(lambda: not client.connect_ex((VIP4, port)), "the client connects")
+    wait_until(lambda: not client.connect_ex((vip, port)), "the client connects")
     return client
 
 
-def ask_from(site: SyncedPair, own_port: int, port: int) -> None:
-    """Make a whole connection. The server closes it, and so keeps it in TIME_WAIT."""
-    with connect_from(site, own_port, port) as client, client.makefile("rb") as answer:
+def ask_once(client: socket.socket) -> None:
+    """The server closes the connection, and so keeps it in TIME_WAIT."""
+    with client, client.makefile("rb") as answer:
         client.sendall(QUESTION.replace(b"Host", b"Connection: close\r\nHost"))
         assert answer.read().startswith(b"HTTP/1.1 200")
+
+
+def ask_from(site: SyncedPair, own_port: int, port: int, vip: str = VIP4) -> None:
+    ask_once(connect_from(site, own_port, port, vip))
+
+
+def replies(site: SyncedPair, number: int, *only: str) -> set[tuple[str, ...]]:
+    """Return servers, local addresses and their ports."""
+    listing = site.run(number, "conntrack", "-L", "-p", "tcp", *only)
+    return set(re.findall(r"dport=\d+ src=(\S+) dst=(\S+) sport=(\d+) dport=(\d+)", listing))
+
+
+def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: SyncedPair) -> None:
+    copy_after(site, 30)
+    first, ports = site.active, range(2300, 2340)
+    wait_until(lambda: "expires" in site.run(first, "nft", LEASE), "connections may wait")
+    for port in ports:
+        ask_from(site, port, 80)
+    ended = replies(site, first, "--state", "TIME_WAIT")
+    site.stop(first)
+    site.served_by(3 - first)
+    clients = [connect_from(site, port, PERSISTENT) for port in ports]
+    wanted = replies(site, 3 - first, "--dport", str(PERSISTENT), *OPEN)
+    assert wanted & ended
+    site.pair.restart_director(first)
+    wait_until(lambda: wanted <= replies(site, first, *OPEN), "the copies have the master's ports")
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    hand_over(site)
+    for client in clients:
+        ask_once(client)
+    copy_after(site, 0)
+
+
+def test_a_restarted_backup_that_says_yes_can_take_a_handover(site: SyncedPair) -> None:
+    backup = 3 - site.active
+    site.stop(backup)
+    site.pair.restart_director(backup)
+    wait_until(lambda: getattr(sync_view(site, backup), "keeps", None), "the backup says yes")
+    hand_over(site)
 
 
 def test_clients_get_past_local_ports_that_the_servers_still_have(site: SyncedPair) -> None:
@@ -195,8 +211,10 @@ def test_clients_get_past_local_ports_that_the_servers_still_have(site: SyncedPa
             ask_from(site, port, 80)
     hand_over(site)
     with ThreadPoolExecutor(len(ports)) as pool:
-        list(pool.map(lambda port: ask_from(site, port, 81 if port % 2 else PERSISTENT), ports))
+        list(pool.map(lambda port: ask_from(site, port, 80 if port % 2 else PERSISTENT), ports))
     assert reserved_ports(site, site.active) & set(ports)
+    backup = 3 - site.move()
+    wait_until(lambda: not reserved_ports(site, backup), "a backup has no reservations")
     set_on_servers("rfc1337=0", "timestamps=1")
     copy_after(site, 0)
 
@@ -206,39 +224,42 @@ def reserved_ports(site: SyncedPair, number: int) -> set[int]:
     return set(map(int, re.findall(r"NONE \S+ \S+ sport=(\d+)", listing)))
 
 
-def test_only_a_master_reserves_the_port_of_an_ended_connection_behind_cookies(site) -> None:
-    backup, ended = 3 - site.active, ("conntrack", "-L", "-p", "tcp", "--sport", "2100")
-    ask_from(site, 2100, 81)
-    wait_until(lambda: "TIME_WAIT" in site.run(backup, *ended), "the backup knows the end")
-    wait_until(lambda: is_ready(site), "both directors keep connections")
-    site.move()
-    wait_until(lambda: 2100 in reserved_ports(site, backup), "the new master reserves the port")
-    ask_from(site, 2100, 81)
-    site.move()
-    wait_until(lambda: not reserved_ports(site, backup), "a backup has no reservations")
+def test_behind_cookies_moves_keep_local_ports_taken_and_free_the_clients_ports(site) -> None:
+    def known(number, state):
+        only = ("--sport", "2100", "--state", state)
+        return [replies(site, number, "-d", vip, *only) for vip in (VIP4, VIP6)]
+
+    copy_after(site, 30)
+    first = site.active
+    wait_until(lambda: "expires" in site.run(first, "nft", LEASE), "connections may wait")
+    for vip in (VIP4, VIP6):
+        ask_from(site, 2100, 81, vip)
+    wait_until(lambda: all(known(3 - first, "TIME_WAIT")), "the backup knows the ends")
+    taken = known(first, "TIME_WAIT")
+    for _ in range(2):
+        active = site.move()
+        wait_until(lambda: is_ready(site), "both directors keep connections")
+        assert known(active, "TIME_WAIT") == taken
+    clients = [connect_from(site, 2100, 81, vip) for vip in (VIP4, VIP6)]
+    wait_until(lambda: all(known(first, "ESTABLISHED")), "silent clients reach their servers")
+    for client in clients:
+        ask_once(client)
+    copy_after(site, 0)
 
 
 def test_a_backup_asks_again_when_ipvs_deletes_a_copy(site: SyncedPair) -> None:
-    async def pull():
-        pulls.append(True)
+    def has_copy():
+        return replies(site, backup, "--sport", "2200", *OPEN)
 
-    def has_pulled():
-        inside(site.pair.lab.directors[backup - 1].name, lambda: asyncio.run(job.work()))
-        return bool(pulls)
-
-    backup, pulls, director = 3 - site.active, [], director_for(print)
-    director.spec = DirectorSpec(state_sync=StateSyncSpec(by_vrrp=True))
-    watch = LostCopies(director, lambda: SyncRole(master=False), pull)
-    (job,) = watch.jobs()
-    entry = ("-p", "tcp", "--sport", "2200")
-    has_pulled()
+    backup = 3 - site.active
     ask_from(site, 2200, 80)
     wait_until(lambda: ":2200 " in site.run(backup, "ipvsadm", "-Lnc"), "IPVS has synced it")
-    assert not has_pulled()
-    with connect_from(site, 2200, 80):  # to the next server, so IPVS replaces its entry
-        wait_until(has_pulled, "the deletion is noticed")
-        wait_until(lambda: site.run(backup, "conntrack", "-L", *entry, *OPEN), "the copy returns")
-    asyncio.run(watch.close())
+    # This second listener must not cut the event for the daemon's.
+    listener = inside(site.pair.lab.directors[backup - 1].name, DeletedCopies)
+    # The connection goes to the next server, so IPVS replaces its entry.
+    with contextlib.closing(listener), connect_from(site, 2200, 80):
+        wait_until(listener.take, "IPVS deletes the copy")
+        wait_until(has_copy, "it returns before a refresh", limit=MIN_REFRESH_INTERVAL / 3)
 
 
 @pytest.mark.long

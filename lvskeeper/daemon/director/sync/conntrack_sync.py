@@ -166,8 +166,6 @@ class ConntrackSync(Component):
     def _free_ports(self) -> None:
         """Have the ports of ended connections freed, unless this director only receives."""
         spec = self._wanted
-        moves_whole = spec is not None and spec.by_vrrp and not spec.may_split
-        self._ended.may_reserve = moves_whole and (self._active or self._others)
         if spec is not None and spec.tracks and self._part(spec) is not ExchangeRole.BACKUP:
             self._ended.due.set()
 
@@ -344,6 +342,10 @@ class ConntrackSync(Component):
                 with contextlib.suppress(OperatorError, OSError):
                     await self._process.control.query(Request.PULL_FROM_PEER)
 
+    def note_deleted_copies(self) -> None:
+        """Note that copies are missing here, and that it is too early for another :meth:`pull`."""
+        self._outlook.on_deleted_copies(asyncio.get_running_loop().time())
+
     def _update_outlook(self, spec: StateSyncSpec, now: float) -> None:
         facts = Facts(
             running=self._running,
@@ -357,7 +359,7 @@ class ConntrackSync(Component):
             untracked=self._copies_nat and read_number(COPIES.name) == 0,
         )
         has_changed = self._outlook.on_poll(facts, now)
-        if spec.copy_after and not self._outlook.is_filled:  # as after each move
+        if not self._outlook.is_filled:
             self._ready_at = now + READY_DELAY
         if not has_changed:
             return
@@ -469,7 +471,7 @@ class ConntrackSync(Component):
             return
         if not self.is_backup:  # conntrackd would send the deletions
             return
-        if spec.copy_after:  # then the master knows hardly any of them
+        if spec.copy_after:  # otherwise there are hardly any
             self._outlook.on_refill(now)
         if leftovers.needs_copies:
             await self._process.control.query(Request.PULL_FROM_PEER)

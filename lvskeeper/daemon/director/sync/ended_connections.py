@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, final
 
 from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.conntrack.ended_entries import mark_ended
 
 SHARE: Final = 0.1
 """Largest share of time for the searches: among active directors, entries arrive all the time."""
@@ -23,14 +24,12 @@ class EndedConnections:
 
     def __init__(self) -> None:
         self.due: Final = asyncio.Event()
-        self.may_reserve = False
-        """A reserved port would clash with the peer's copies, and only a backup deletes it."""
 
     async def free_ports(self) -> None:
         """Mark ended connections in conntrack; after an :class:`OperatorError` it stays due."""
         self.due.clear()
         try:
-            await walk_in_thread(lambda conntrack: conntrack.mark_ended(lambda: self.may_reserve))
+            await walk_in_thread(mark_ended)
         except BaseException:
             self.due.set()
             raise

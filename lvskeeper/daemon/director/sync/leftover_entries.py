@@ -1,4 +1,4 @@
-"""Deletes the ended connections of a new backup, because the master may not know them.
+"""Deletes the short connections of a new backup, because the master does not know them.
 
 The master can give their local ports to other clients. This kernel would then silently choose
 another port for the copy, and a move would reset that connection.
@@ -10,6 +10,7 @@ from itertools import takewhile
 from typing import Final, final
 
 from lvskeeper.daemon.director.sync.ended_connections import walk_in_thread
+from lvskeeper.kernel.conntrack.ended_entries import forget_leftovers
 
 
 @final
@@ -36,7 +37,9 @@ class LeftoverEntries:
             return
         outdated = self._outdated
         await walk_in_thread(
-            lambda conntrack: takewhile(lambda _: not outdated.is_set(), conntrack.forget_ended())
+            lambda conntrack: takewhile(
+                lambda _: not outdated.is_set(), forget_leftovers(conntrack)
+            )
         )
         if not outdated.is_set():
             self.due.clear()

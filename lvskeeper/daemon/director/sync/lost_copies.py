@@ -5,12 +5,13 @@ here, or a sync message replaces it, and IPVS deletes whatever conntrack has for
 """
 
 import time
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from math import inf
 from typing import Final, final
 
 from lvskeeper.core.fullnat.conntrackd import transfer_pause
 from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.errors import for_operator
 from lvskeeper.kernel.conntrack.deleted_copies import DeletedCopies
@@ -25,12 +26,13 @@ class LostCopies(Component):
     """Listens while the peer of a pair may serve connections."""
 
     def __init__(
-        self, director: Director, role: Callable[[], SyncRole], pull: Callable[[], Awaitable[None]]
+        self, director: Director, role: Callable[[], SyncRole], sync: ConntrackSync
     ) -> None:
         super().__init__(director)
-        self._role, self._pull = role, pull
+        self._role, self._sync = role, sync
         self._listener: DeletedCopies | None = None
         self._next_pull = -inf
+        self._lacks_copies = False
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -40,7 +42,7 @@ class LostCopies(Component):
     async def close(self) -> None:
         if self._listener:
             self._listener.close()
-            self._listener = None
+            self._listener, self._lacks_copies = None, False
 
     async def _follow(self) -> None:
         sync, now = self._director.spec.state_sync, time.monotonic()
@@ -49,8 +51,11 @@ class LostCopies(Component):
             return
         try:
             self._listener = self._listener or DeletedCopies()
-            if now >= self._next_pull and self._listener.take():
-                self._next_pull = now + transfer_pause(entries())
-                await self._pull()
+            self._lacks_copies |= self._listener.take()
         except OSError as error:
             raise for_operator(error) from error
+        if self._lacks_copies and now < self._next_pull:
+            self._sync.note_deleted_copies()
+        elif self._lacks_copies:
+            self._lacks_copies, self._next_pull = False, now + transfer_pause(entries())
+            await self._sync.pull()

@@ -12,6 +12,7 @@ from typing import Final, final
 
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, walk_in_thread
+from lvskeeper.kernel.conntrack.ended_entries import replace_stuck
 from lvskeeper.typing_compat import override
 
 TIME_WAIT: Final = 70
@@ -47,4 +48,4 @@ class StuckHandshakes(Component):
         if time.monotonic() >= self._until:
             self._due.clear()
         elif sync and sync.tracks and sync.by_vrrp and not sync.may_split:
-            await walk_in_thread(lambda conntrack: conntrack.replace_stuck(TIME_WAIT))
+            await walk_in_thread(lambda conntrack: replace_stuck(conntrack, TIME_WAIT))

@@ -19,7 +19,7 @@ from lvskeeper.core.fullnat import copy_delay
 from lvskeeper.core.fullnat.copy_delay import Sweeps
 from lvskeeper.core.fullnat.hiding import MAX_TIME_WAIT
 from lvskeeper.core.fullnat.timed_sets import ALIVE, CLOCK_TOLERANCE
-from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.core.ipvs.types import DestKey, Forward, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -82,7 +82,7 @@ class YoungConnections(Component):
         sync = spec.state_sync
         delay = sync.copy_after if sync and sync.tracks else 0.0
         remainder = copy_delay.render_remainder() if sync and self._text else ""
-        text = copy_delay.render(delay) if delay else remainder
+        text = copy_delay.render(delay, _exempt_servers(spec)) if delay else remainder
         if text == self._text:
             return
         await self.copy_all()
@@ -213,6 +213,21 @@ class YoungConnections(Component):
             self._search_is_due.set()
             raise
         self._has_missed &= self._search_is_due.is_set()
+
+
+def _exempt_servers(spec: DirectorSpec) -> set[DestKey]:
+    """Return the servers of FULLNAT behind SYN cookies; the peer must know all their local ports.
+
+    A server refuses a port that it has in TIME_WAIT, and the SYN proxy does not repeat its SYN.
+    """
+    return {
+        server.key_in(key)
+        for virtual in spec.virtual_servers
+        if virtual.syn_proxy is not None and not virtual.syn_proxy.above
+        for key in virtual.keys
+        for server in virtual.servers
+        if server.forward is Forward.FULLNAT
+    }
 
 
 def _read(delay: float) -> tuple[dict[bytes, float], bool]:

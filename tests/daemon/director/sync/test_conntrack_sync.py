@@ -37,7 +37,7 @@ from support.pair.sync_pair import (
 from support.waiting import LIMIT, until
 
 from lvskeeper.core.fullnat import conntrackd as pure
-from lvskeeper.core.fullnat import copy_delay, hiding
+from lvskeeper.core.fullnat import copy_delay, hiding, reused_ports
 from lvskeeper.core.fullnat.nft_parts import TABLE
 from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
@@ -48,6 +48,8 @@ from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
+from lvskeeper.kernel.conntrack.ended_entries import forget_leftovers, mark_ended
+from lvskeeper.kernel.conntrack.labels import Labels
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.kernel.system.programs import find_program
@@ -741,15 +743,19 @@ async def ask_from(pair: Pair, own_port: int, port: int) -> None:
             assert not await loop.sock_recv(endpoint, 1)
 
 
-@pytest.mark.parametrize(
-    ("port", "comes_early"), [(ECHO, False), (ECHO, True), (ECHO + PROXIED, False)]
-)
+@pytest.mark.parametrize("port", [ECHO, ECHO + PROXIED])
+@pytest.mark.parametrize("comes_early", [False, True])
 def test_the_port_of_an_ended_connection_works_at_the_new_master(
     pair: Pair, port: int, *, comes_early: bool
 ) -> None:
+    def has_come():
+        asked = f"nft list set inet {reused_ports.TABLE} asked4"
+        return "expires" in pair.run("b", asked)
+
     async def work() -> None:
         async with serving(pair), both(pair) as sides:
             sides["b"].keeper.follow_role(active=False)
+            pair.run("b", "nft -f -", data=reused_ports.render())
             await ask_from(pair, 10_000, port)
             await until(lambda: pair.entries("b", ENDED))
             pair.serve_by("b")
@@ -759,24 +765,29 @@ def test_the_port_of_an_ended_connection_works_at_the_new_master(
             again = ask_from(pair, 10_000, port)
             if comes_early:
                 again = asyncio.create_task(again)
-                await until(lambda: sides["b"]._held()[1])
+                await until(lambda: sides["b"]._held()[1] or has_come())
                 assert pair.entries("b", ENDED)
             with pair.inside("b"), contextlib.closing(ConntrackClient()) as conntrack:
-                list(conntrack.mark_ended())
+                list(mark_ended(conntrack))
             await again
 
     run(work())
 
 
-def test_a_backup_forgets_the_ended_connections_of_a_gateway_too(pair):
-    entry = "-p tcp -s 192.0.2.98 -d 192.0.2.99 --dport 25"
-    for port, state in enumerate(("TIME_WAIT", "ESTABLISHED"), 2000):
+@pytest.mark.parametrize("is_copied", [False, True])
+def test_a_backup_forgets_the_short_connections_of_a_gateway_too(pair, is_copied):
+    pair.run("b", "nft -f -", data=copy_delay.render(30))
+    entry, states = "-p tcp -s 192.0.2.98 -d 192.0.2.99 --dport 25", ("TIME_WAIT", "ESTABLISHED")
+    for port, state in enumerate(states, 2000):
         details = f"--sport {port} --state {state} -t 120 --src-nat 192.0.2.97"
         pair.run("b", f"conntrack -I {entry} {details}")
+    bits = 1 << copy_delay.DELAYED | is_copied << copy_delay.COPIED
+    with pair.inside("b"), contextlib.closing(Labels()) as labels:
+        labels.change(list(labels.entries(needs_label=False)), bits, bits)
     with pair.inside("b"), contextlib.closing(ConntrackClient()) as conntrack:
-        list(conntrack.forget_ended())
-    (left,) = pair.run("b", f"conntrack -L {entry}").splitlines()
-    assert "ESTABLISHED" in left
+        list(forget_leftovers(conntrack))
+    left = pair.run("b", f"conntrack -L {entry}")
+    assert [state in left for state in states] == [is_copied, True]
 
 
 @contextlib.asynccontextmanager

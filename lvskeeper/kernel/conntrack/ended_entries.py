@@ -1,0 +1,121 @@
+"""Changes the entries of ended and failed TCP connections around a move.
+
+Each public function walks the whole table and yields after each entry, so that the caller can give
+up. It raises :class:`~lvskeeper.errors.OperatorError`.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Final, TypeAlias
+
+from lvskeeper.core.fullnat.copy_delay import is_uncopied
+from lvskeeper.core.ipvs.types import Family, Protocol
+from lvskeeper.kernel.conntrack import client as ct
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.conntrack.labels import LabelledEntry
+from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
+from lvskeeper.kernel.nft.nfnetlink import NESTED
+from lvskeeper.netlink import CodecError, attribute
+
+_Attributes: TypeAlias = dict[int, bytes]
+
+_STUCK: Final = frozenset({b"\1", b"\10"})
+"""``SYN_SENT`` and ``CLOSE``: the states after an ACK to a SYN, and after the client's RST."""
+_RESERVED: Final = b"\0"
+"""``TCP_CONNTRACK_NONE``, which no packet leaves behind, and conntrackd does not send."""
+_CLOSE_INIT: Final = 4
+"""``IP_CT_TCP_FLAG_CLOSE_INIT``."""
+_ANSWERED: Final = ct.SEEN_REPLY | ct.SOURCE_NAT
+"""Status of a handshake through IPVS and FULLNAT to which the server has replied."""
+_ANSWERED_MASK: Final = _ANSWERED | ct.ASSURED | ct.DESTINATION_NAT
+
+
+def mark_ended(conntrack: ConntrackClient) -> Iterator[None]:
+    """Let a new SYN replace each ended TCP connection with destination NAT.
+
+    The kernel allows that only if it has seen which side closed the connection.
+    """
+    flags = attribute(ct.TCP_FLAGS_ORIGINAL, bytes((_CLOSE_INIT, _CLOSE_INIT)))  # flags and mask
+    change = attribute(ct.PROTOCOL_INFO | NESTED, attribute(ct.INFO_TCP | NESTED, flags))
+
+    def mark(identity: bytes, family: Family) -> None:
+        conntrack.change(ct.CT_NEW, identity + change, family)
+
+    return _walk(conntrack, ct.WITH_DESTINATION_NAT, _has_ended_unseen, mark)
+
+
+def replace_stuck(conntrack: ConntrackClient, seconds: int) -> Iterator[None]:
+    """Reserve the local ports of FULLNAT's answered but failed handshakes for *seconds*.
+
+    The next SYN then gets another port.
+    """
+
+    def replace(identity: bytes, family: Family) -> None:
+        found = conntrack.get(identity, family)  # it may have succeeded during the walk
+        if _is_stuck(found, family) and conntrack.change(ct.CT_DELETE, identity, family):
+            conntrack.try_to_create(_reservation(found, family, seconds), family)
+
+    return _walk(conntrack, ct.status_filter(_ANSWERED, _ANSWERED_MASK), _is_stuck, replace)
+
+
+def forget_leftovers(conntrack: ConntrackClient) -> Iterator[None]:
+    """Free the local ports that the peer does not know: reserved ones, and short connections'."""
+
+    def forget(identity: bytes, family: Family) -> None:
+        conntrack.change(ct.CT_DELETE, identity, family)
+
+    return _walk(conntrack, b"", _is_leftover, forget)
+
+
+def _walk(
+    conntrack: ConntrackClient,
+    only: bytes,
+    is_wanted: Callable[[_Attributes, Family], bool],
+    act: Callable[[bytes, Family], None],
+) -> Iterator[None]:
+    try:
+        for family in Family:
+            identities = []
+            for found in conntrack.dump(only, family):
+                if is_wanted(found, family):
+                    identities.append(ct.identity_of(found))
+                yield
+            for identity in identities:
+                act(identity, family)
+                yield
+    except (NetlinkError, NetlinkLostError, CodecError) as error:
+        ct.refuse("connections", error)
+
+
+def _has_ended_unseen(found: _Attributes, _family: Family) -> bool:
+    info = ct.tcp_info(found)
+    has_ended = info.get(ct.TCP_STATE) in ct.TCP_ENDED
+    return has_ended and not info[ct.TCP_FLAGS_ORIGINAL][0] & _CLOSE_INIT
+
+
+def _is_leftover(found: _Attributes, family: Family) -> bool:
+    state = ct.tcp_info(found).get(ct.TCP_STATE)
+    return state == _RESERVED or (
+        state in ct.TCP_ENDED
+        and bool(int.from_bytes(found[ct.ENTRY_STATUS]) & ct.SOURCE_NAT)
+        and ct.ENTRY_ZONE not in found
+        and is_uncopied(LabelledEntry(family, found).labels)
+    )
+
+
+def _is_stuck(found: _Attributes, family: Family) -> bool:
+    status = int.from_bytes(found.get(ct.ENTRY_STATUS, b""))
+    if status & _ANSWERED_MASK != _ANSWERED or ct.ENTRY_ZONE in found:
+        return False
+    _, service, _ = ct.ends_of(found[ct.TUPLE_ORIGINAL], family)
+    server, _, _ = ct.ends_of(found[ct.TUPLE_REPLY], family)
+    return server != service and ct.tcp_info(found).get(ct.TCP_STATE) in _STUCK
+
+
+def _reservation(found: _Attributes, family: Family, seconds: int) -> bytes:
+    """Return an entry that only occupies the local port of *found*."""
+    server, local, _ = ct.ends_of(found[ct.TUPLE_REPLY], family)
+    return (
+        attribute(ct.TUPLE_ORIGINAL | NESTED, ct.pack_tuple(Protocol.TCP, local, server, family))
+        + attribute(ct.TUPLE_REPLY | NESTED, found[ct.TUPLE_REPLY])
+        + attribute(ct.ENTRY_TIMEOUT, seconds.to_bytes(4))
+    )
