@@ -118,7 +118,7 @@ def _delay(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic
         server.syn_proxy is True and "FNAT" in server.methods for server in built.config.served
     ):
         message = "copy_after has no effect on the real servers of FNAT behind syn_proxy"
-        hint = "If they have many short connections, give syn_proxy a rate: syn_proxy above 5000/s."
+        hint = "If they have many short connections, give syn_proxy a rate: syn_proxy above 500/s."
         yield warning(Code.STATE_SYNC, place(at, "copy_after", word=0), message, hint)
 
 

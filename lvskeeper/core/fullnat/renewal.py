@@ -6,7 +6,8 @@ an entry of IPVS if this director has served the connection before, or if a sync
 
 A sync message restarts the timer. But it also creates a missing entry, and replaces an entry with
 another real server, which deletes the copy too. So only known entries are renewed, and they are
-ended together with their connections, before a client uses its port again.
+ended when conntrack has dropped their connections. Before that, conntrack must keep the local port
+taken, which the server has in TIME_WAIT.
 """
 
 from collections.abc import Iterable
@@ -51,7 +52,7 @@ class Plan(Struct, frozen=True):
 
     renew: list[OpenConnection] = field(default_factory=list)
     expire: list[OpenConnection] = field(default_factory=list)
-    """Entries of IPVS whose connections have ended."""
+    """Entries of IPVS whose connections conntrack has dropped."""
     silent: list[OpenConnection] = field(default_factory=list)
     """Copies that IPVS would have ended by now."""
 
@@ -75,6 +76,9 @@ class _Known(Struct, gc=False):
     seen_at: float
     has_entry: bool = False
     is_missing: bool = False
+
+    def may_have_entry(self, timeout: float, now: float) -> bool:
+        return self.has_entry and now - self.seen_at <= timeout
 
     def update(self, expires_at: float, now: float) -> None:
         self.seen_at, self.is_missing = now, False
@@ -131,13 +135,13 @@ class Renewals:
         plan, before, self._known = Plan(), self._known, {}
         for connection, is_copy, has_ended, expires_at, may_end in sightings:
             key = connection.client, connection.virtual
-            if has_ended:
-                if key in before:
-                    before[key].is_missing = True
-                elif self.adopts and not is_copy and not serves:
-                    plan.expire.append(connection)
-                continue
             old = before.pop(key, None)
+            if has_ended:
+                if old is None and self.adopts and not is_copy and not serves:
+                    old = _Known(connection, expires_at, now, now, has_entry=True)
+                if old and old.may_have_entry(timeout, now):
+                    old.is_missing, self._known[key] = True, old
+                continue
             known = old or _Known(connection, expires_at, now, now)
             known.update(expires_at, now)
             if is_synced or not (is_copy and known.has_entry):
@@ -164,9 +168,9 @@ class Renewals:
     def _forget(
         self, gone: dict[_Key, _Known], plan: Plan, timeout: float, now: float, *, serves: bool
     ) -> None:
-        """End the entries of connections that two passes have missed, or that have ended."""
+        """End the entries of connections that two passes have missed, or one after their end."""
         for key, known in gone.items():
-            if not known.has_entry or now - known.seen_at > timeout:
+            if not known.may_have_entry(timeout, now):
                 continue
             # While this director serves, a new connection may use the same entry.
             if known.is_missing and not serves:

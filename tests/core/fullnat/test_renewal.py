@@ -73,11 +73,20 @@ def test_a_reused_port_renews_the_old_entry_because_another_server_would_delete_
     assert Director().leave().look(REUSED, serves=False) == Plan(renew=[OPEN])
 
 
-def test_the_entry_of_an_ended_connection_ends_too_but_only_on_a_backup():
-    director = Director().leave()
-    assert director.look(OPEN, serves=True, ended=True) == Plan()
-    assert director.look(OPEN, serves=False, ended=True) == Plan(expire=[OPEN])
+@pytest.mark.parametrize("ended_here", [False, True])
+def test_the_entry_of_an_ended_connection_ends_after_conntracks_and_only_on_a_backup(ended_here):
+    director = Director().change(has_left=True) if ended_here else Director().leave()
+    assert director.look(OPEN, serves=False, ended=True, copy=not ended_here) == Plan()
+    assert director.look(serves=True) == Plan()
+    assert director.look(serves=False) == Plan(expire=[OPEN])
     assert director.renewals.is_empty
+
+
+def test_the_entry_of_an_ended_connection_is_renewed_if_its_client_returns_at_the_peer():
+    director = Director().change(has_left=True)
+    for copy in (False, True):
+        assert director.look(OPEN, serves=False, ended=True, copy=copy) == Plan()
+    assert director.change(alone=True).look(REUSED, serves=True) == Plan(renew=[OPEN])
 
 
 def test_one_dump_may_miss_a_connection():
