@@ -8,9 +8,11 @@ A sync message restarts the timer. But it also creates a missing entry, and repl
 another real server, which deletes the copy too. So only known entries are renewed, and they are
 ended when conntrack has dropped their connections. Before that, conntrack must keep the local port
 taken, which the server has in TIME_WAIT.
+
+IPVS lists only a small table in time. For a large one, the roles show which entries it may have.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -73,15 +75,15 @@ class _Known(Struct, gc=False):
     """With the real server of its entry in IPVS."""
     expires_at: float
     changed_at: float
-    seen_at: float
-    has_entry: bool = False
+    entry_until: float = -inf
+    """The latest time at which its entry in IPVS expires."""
     is_missing: bool = False
 
-    def may_have_entry(self, timeout: float, now: float) -> bool:
-        return self.has_entry and now - self.seen_at <= timeout
+    def has_entry(self, now: float) -> bool:
+        return now <= self.entry_until
 
     def update(self, expires_at: float, now: float) -> None:
-        self.seen_at, self.is_missing = now, False
+        self.is_missing = False
         if abs(expires_at - self.expires_at) > PRECISION:
             self.expires_at, self.changed_at = expires_at, now
 
@@ -130,33 +132,58 @@ class Renewals:
         *,
         serves: bool,
         is_synced: bool,
+        listed: Mapping[_Key, DestKey] | None = None,
     ) -> Plan:
-        """Make a pass. With *is_synced*, a sync daemon creates an entry for each copy."""
+        """Make a pass. With *is_synced*, a sync daemon creates an entry for each copy.
+
+        *listed* has the real servers of IPVS's entries. Like a dump, it can miss one.
+        """
         plan, before, self._known = Plan(), self._known, {}
-        for connection, is_copy, has_ended, expires_at, may_end in sightings:
-            key = connection.client, connection.virtual
-            old = before.pop(key, None)
-            if has_ended:
-                if old is None and self.adopts and not is_copy and not serves:
-                    old = _Known(connection, expires_at, now, now, has_entry=True)
-                if old and old.may_have_entry(timeout, now):
-                    old.is_missing, self._known[key] = True, old
-                continue
-            known = old or _Known(connection, expires_at, now, now)
-            known.update(expires_at, now)
-            if is_synced or not (is_copy and known.has_entry):
-                known.connection = connection
-            known.has_entry |= self.adopts or (is_synced and is_copy)
-            if known.has_entry or (serves and is_copy):
-                self._known[key] = known
-            if is_copy and may_end and now - max(known.changed_at, self._alone_since) >= timeout:
-                plan.silent.append(connection)
-            elif known.has_entry and self._renews(is_copy=is_copy, is_new=not old, serves=serves):
-                plan.renew.append(known.connection)
-        self._forget(before, plan, timeout, now, serves=serves)
-        self._adoptions = max(0, self._adoptions - 1)
         self._passed_at, self._timeout = now, timeout
+        for seen in sightings:
+            key = seen.connection.client, seen.connection.virtual
+            old = before.pop(key, None)
+            if seen.has_ended:
+                self._keep_ended(key, old, seen, serves=serves)
+                continue
+            known = old or _Known(seen.connection, seen.expires_at, now)
+            known.update(seen.expires_at, now)
+            if listed is None:
+                self._infer_entry(known, seen, is_new=not old, is_synced=is_synced)
+                renews = self._renews(is_copy=seen.is_copy, is_new=not old, serves=serves)
+            elif renews := key in listed and (seen.is_copy or (self.adopts and not serves)):
+                known.connection = seen.connection._replace(server=listed[key])
+                known.entry_until = now + timeout
+            if known.has_entry(now) or (seen.is_copy and (serves or self.adopts)):
+                self._known[key] = known
+            # The failure of an earlier connection's server would end this connection. So a backup
+            # lets such an entry expire, and gets the copy again.
+            renews &= serves or known.connection.server == seen.connection.server
+            silence = now - max(known.changed_at, self._alone_since)
+            if seen.is_copy and seen.may_end and silence >= timeout:
+                plan.silent.append(seen.connection)
+            elif renews and known.has_entry(now):
+                plan.renew.append(known.connection)
+                known.entry_until = now + timeout
+        self._forget(before, plan, listed, serves=serves)
+        self._adoptions = max(0, self._adoptions - 1)
         return plan
+
+    def _keep_ended(self, key: _Key, known: _Known | None, seen: Sighting, *, serves: bool) -> None:
+        """Remember the entry of an ended connection, because its client may use the port again."""
+        if self.adopts and not seen.is_copy and not serves:
+            known = _Known(seen.connection, seen.expires_at, self._passed_at, seen.expires_at)
+        if known and known.has_entry(self._passed_at):
+            known.is_missing, self._known[key] = True, known
+
+    def _infer_entry(self, known: _Known, seen: Sighting, *, is_new: bool, is_synced: bool) -> None:
+        if seen.is_copy and known.has_entry(self._passed_at) and not is_synced:
+            return
+        # A copy that had no entry in the earlier role has none now.
+        may_be_own = is_new or not seen.is_copy or known.connection != seen.connection
+        known.connection = seen.connection
+        if (self.adopts and may_be_own) or (is_synced and seen.is_copy):
+            known.entry_until = self._passed_at + self._timeout
 
     def _renews(self, *, is_copy: bool, is_new: bool, serves: bool) -> bool:
         if not is_copy:
@@ -166,14 +193,19 @@ class Renewals:
         return self.adopts or not (is_new and serves)
 
     def _forget(
-        self, gone: dict[_Key, _Known], plan: Plan, timeout: float, now: float, *, serves: bool
+        self,
+        gone: dict[_Key, _Known],
+        plan: Plan,
+        listed: Mapping[_Key, DestKey] | None,
+        *,
+        serves: bool,
     ) -> None:
         """End the entries of connections that two passes have missed, or one after their end."""
         for key, known in gone.items():
-            if not known.may_have_entry(timeout, now):
+            if not known.has_entry(self._passed_at):
                 continue
             # While this director serves, a new connection may use the same entry.
-            if known.is_missing and not serves:
-                plan.expire.append(known.connection)
-            else:
+            if serves or not known.is_missing:
                 known.is_missing, self._known[key] = True, known
+            elif listed is None or key in listed:
+                plan.expire.append(known.connection)

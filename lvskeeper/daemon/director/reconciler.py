@@ -58,6 +58,7 @@ from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.lost_copies import LostCopies
+from lvskeeper.daemon.director.sync.orphaned_flows import OrphanedFlows
 from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
@@ -186,6 +187,7 @@ class Reconciler:
             self._hold_hooks,
             self._stuck_handshakes,
             LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync),
+            OrphanedFlows(self, lambda: self._ipvs_sync.role),
             ReusedPorts(self, self.nft_ruleset),
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )

@@ -13,12 +13,12 @@ from lvskeeper.core.health.slow_start import STEPS
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
-from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST, IpvsTable
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.overrides import Overrides
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import RealServerSpec
-from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number
 from lvskeeper.observe.status.served import Served, ServedView
 from lvskeeper.observe.views.director import (
     CheckView,

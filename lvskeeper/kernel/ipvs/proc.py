@@ -121,6 +121,23 @@ def open_connections(
             yield Protocol[words[0].decode()], _read_end(words[1], words[2]), *ends
 
 
+def servers_of_entries(protocol: Protocol) -> dict[tuple[DestKey, DestKey], DestKey] | None:
+    """Return the real server by client and virtual service, for the entries in any state.
+
+    Returns ``None`` if there are too many for :data:`LISTING_TIMEOUT`.
+    """
+    read_end, name = functools.lru_cache(4096)(_read_end), protocol.name.encode()
+    began = time.monotonic()
+    lines = list(connection_lines(LISTING_TIMEOUT))
+    if time.monotonic() - began >= LISTING_TIMEOUT:
+        return None
+    return {
+        (_read_end(*words[1:3]), read_end(*words[3:5])): read_end(*words[5:7])
+        for words in map(bytes.split, lines)
+        if words[0] == name
+    }
+
+
 def _read_end(address: bytes, port: bytes) -> DestKey:
     return DestKey(Address(bytes.fromhex(address.replace(b":", b"").decode())), int(port, 16))
 

@@ -136,6 +136,7 @@ TEMPLATES: Final = Requirement(
 )
 
 LOOSE: Final = "net/netfilter/nf_conntrack_tcp_loose"
+EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
 TIME_WAIT: Final = "net/netfilter/nf_conntrack_tcp_timeout_time_wait"
 
 
@@ -245,7 +246,7 @@ def recommended_for_fullnat(connections: int = CONNTRACK_MINIMUM) -> tuple[Requi
 
 POLICIES: Final = (
     Requirement(
-        "net/ipv4/vs/expire_nodest_conn",
+        EXPIRE_NODEST,
         1,
         "packets of connections to a removed real server are dropped until these time out",
     ),

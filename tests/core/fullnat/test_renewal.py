@@ -29,12 +29,20 @@ class Director:
             self.look(serves=False)
 
     def look(
-        self, *connections, serves, copy=True, ended=False, silent=False, synced=False, may_end=True
+        self,
+        *connections,
+        serves,
+        copy=True,
+        ended=False,
+        silent=False,
+        synced=False,
+        may_end=True,
+        **more,
     ):
         self.now += STEP
         expires_at = 432_000 + (0 if silent else self.now)
         found = [Sighting(each, copy, ended, expires_at, may_end) for each in connections]
-        return self.renewals.plan(found, TIMEOUT, self.now, serves=serves, is_synced=synced)
+        return self.renewals.plan(found, TIMEOUT, self.now, serves=serves, is_synced=synced, **more)
 
     def change(self, *, has_left=False, alone=False):
         self.renewals.follow_role(self.now + STEP, has_left=has_left, is_alone=alone)
@@ -69,8 +77,33 @@ def test_each_copy_has_an_entry_beside_a_sync_daemon():
     assert Director().look(OPEN, serves=False, synced=True) == Plan(renew=[OPEN])
 
 
-def test_a_reused_port_renews_the_old_entry_because_another_server_would_delete_the_copy():
-    assert Director().leave().look(REUSED, serves=False) == Plan(renew=[OPEN])
+@pytest.mark.parametrize("listed", [None, {(CLIENT, SERVICE): SERVER}])
+def test_only_a_master_renews_the_old_entry_of_a_reused_port_because_it_needs_the_copy(listed):
+    director = Director().leave()
+    assert director.look(REUSED, serves=False, listed=listed) == Plan()
+    assert director.look(REUSED, serves=True, listed=listed) == Plan(renew=[OPEN])
+
+
+def test_an_entry_that_has_expired_after_its_connection_is_not_created_again():
+    director = Director().change(has_left=True)
+    ended = Sighting(OPEN, is_copy=False, has_ended=True, expires_at=director.now + 120)
+    for _ in range(ADOPTING_PASSES):
+        director.renewals.plan([ended], TIMEOUT, director.now, serves=False, is_synced=False)
+    assert director.change(alone=True).look(REUSED, serves=True) == Plan()
+
+
+def test_a_director_that_has_served_only_the_copy_adopts_no_entry():
+    director = Director().change(alone=True)
+    director.look(OPEN, serves=True)
+    director.change(has_left=True)
+    assert [director.look(OPEN, serves=False) for _ in range(3)] == [Plan()] * 3
+
+
+def test_an_entry_that_ipvs_does_not_list_gets_no_message_but_one_listing_may_miss_it():
+    director = Director().leave()
+    assert director.look(OPEN, serves=False, synced=True, listed={}) == Plan()
+    assert director.look(OPEN, serves=False) == Plan(renew=[OPEN])
+    assert [director.look(serves=False, listed={}) for _ in "12"] == [Plan()] * 2
 
 
 @pytest.mark.parametrize("ended_here", [False, True])

@@ -19,11 +19,12 @@ from support.daemon.commands import command
 from lvskeeper.cli.client import Client
 from lvskeeper.core.fullnat.conntrackd import MIN_REFRESH_INTERVAL
 from lvskeeper.kernel.conntrack.deleted_copies import DeletedCopies
+from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST
 from lvskeeper.lab import warm
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.netns import inside
-from lvskeeper.lab.pair import VIP4, VIP6
+from lvskeeper.lab.pair import ECHO, VIP4, VIP6
 from lvskeeper.lab.synced import COOKIES, OVER6, PERSISTENT, SyncedPair, wait_until
 from lvskeeper.observe.events.fullnat import RulesetRepaired
 from lvskeeper.observe.views.director import StateSyncView
@@ -260,6 +261,34 @@ def test_a_backup_asks_again_when_ipvs_deletes_a_copy(site: SyncedPair) -> None:
     with contextlib.closing(listener), connect_from(site, 2200, 80):
         wait_until(listener.take, "IPVS deletes the copy")
         wait_until(has_copy, "it returns before a refresh", limit=MIN_REFRESH_INTERVAL / 3)
+
+
+def test_a_copied_udp_flow_leaves_a_removed_server(site: SyncedPair) -> None:
+    def servers_at(number):
+        flow = ("-p", "udp", "-d", VIP4, "--dport", "89")
+        return re.findall(r"src=(10\S+)", site.run(number, "conntrack", "-L", *flow))
+
+    def has_another_server():
+        client.send(b"ping")
+        return set(servers_at(successor)) - {server}
+
+    successor, space = 3 - site.active, site.pair.lab.client.name
+    for number in site.pair.daemons:  # IPVS syncs no flow, and so cannot end it
+        site.run(number, "sysctl", "net.ipv4.vs.sync_persist_mode=1", f"{EXPIRE_NODEST}=1")
+    with inside(space, lambda: socket.socket(type=socket.SOCK_DGRAM)) as client:
+        client.settimeout(TIMEOUT)
+        client.connect((VIP4, 89))
+        client.send(b"ping")
+        client.recv(1000)
+        wait_until(lambda: servers_at(successor), "the peer has the flow")
+        (server,) = servers_at(site.move())
+        file, daemon = site.folder / f"director{successor}.conf", site.pair.daemons[successor]
+        file.write_text(re.sub(rf"real_server {server} {ECHO} [^}}]*}}", "", file.read_text()))
+        daemon.wait_for("reload_applied", since=daemon.reload(), timeout=TIMEOUT)
+        wait_until(has_another_server, "IPVS schedules the flow again")
+    for number in site.pair.daemons:
+        site.run(number, "sysctl", "net.ipv4.vs.sync_persist_mode=0", f"{EXPIRE_NODEST}=0")
+    copy_after(site, 0)
 
 
 @pytest.mark.long

@@ -37,7 +37,7 @@ from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostReplyError
 from lvskeeper.kernel.ipvs.local_marks import wrong_local_marks
-from lvskeeper.kernel.system.sysctls import read_number, switched_on
+from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number, switched_on
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
@@ -60,7 +60,6 @@ DUMP_COST: Final = 10
 SHOWN: Final = 3
 """Most repairs that one event describes."""
 
-EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
 
 EXPIRY_DELAY: Final = 0.2
 """Seconds for the kernel to go through its connections; it does not report the end."""

@@ -27,7 +27,6 @@ from lvskeeper.core.ipvs.overrides import (
 from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.desired_ipvs import names_in_kernel, server_key
 from lvskeeper.daemon.director.base.peer_connections import count_tracked
-from lvskeeper.daemon.director.services.ipvs_table import EXPIRE_NODEST
 from lvskeeper.daemon.director.services.override_file import OverrideFile, boot_time
 from lvskeeper.daemon.director.services.override_selection import (
     check,
@@ -45,7 +44,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.netlink.channel import NetlinkError
-from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event

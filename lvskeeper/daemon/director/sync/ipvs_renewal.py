@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.ipvs.proc import has_connections
+from lvskeeper.kernel.ipvs.proc import has_connections, servers_of_entries
 from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 1.0
@@ -114,7 +114,10 @@ class IpvsRenewal(Component):
             found = list(takewhile(lambda _: not self._closed.is_set(), found))
             if delays and serves and self._is_first_pass:
                 _prolong(short_lived(found, lifetime, time.monotonic()), int(lifetime))
-            return renewals.plan(found, lifetime, now, serves=serves, is_synced=is_synced)
+            listed = servers_of_entries(self._protocol) if found or not renewals.is_empty else None
+            return renewals.plan(
+                found, lifetime, now, serves=serves, is_synced=is_synced, listed=listed
+            )
 
         made = await asyncio.to_thread(plan)
         self._is_first_pass = False
