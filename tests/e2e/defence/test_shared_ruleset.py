@@ -17,7 +17,8 @@ ALL = EVERYTHING + web_service(in_instance="no_accept\n")
 SECOND = every_service(port=81, lip="10.9.0.2", announce=False) + web_service(
     vip="192.0.2.11", port=81, router_id=52, in_instance="no_accept\n"
 )
-TABLES = {"", "_guard", "_access", "_handshakes", "_resets", "_vrrp", "_headers", "_toa"}
+TABLES = {"", "_guard", "_access", "_handshakes", "_resets", "_vrrp", "_headers", "_toa", "_ports"}
+SECOND_TABLES = TABLES - {"_ports"}  # it has no state_sync
 FIREWALL = (
     "table inet filter { chain in { type filter hook input priority 0; tcp dport 23 drop; }; }"
 )
@@ -101,7 +102,7 @@ def test_a_second_daemon_has_its_own_tables_and_programs_and_keeps_them(director
         second.wrapper += director.daemon.wrapper
         second.file.write_text(SECOND)
         second.start()
-        wait_for_tables(director, TABLES, "lvskeeper2")
+        wait_for_tables(director, SECOND_TABLES, "lvskeeper2")
         assert VIP in nft(director, "list table inet lvskeeper_vrrp")
         assert VIP not in nft(director, "list table inet lvskeeper2_vrrp")
         assert programs() == {"lvskeeper", "lvskeeper2"}
@@ -111,7 +112,7 @@ def test_a_second_daemon_has_its_own_tables_and_programs_and_keeps_them(director
         second.kill()
         second.start()
         wait_for_tables(director, set())
-        wait_for_tables(director, TABLES, "lvskeeper2")
+        wait_for_tables(director, SECOND_TABLES, "lvskeeper2")
         for daemon in (director.daemon, second):
             assert not daemon.events("ruleset_repaired", "guard_missing")
         assert second.stop() == 0
