@@ -282,6 +282,7 @@ def test_a_copied_udp_flow_leaves_a_removed_server(site: SyncedPair) -> None:
         client.recv(1000)
         wait_until(lambda: servers_at(successor), "the peer has the flow")
         (server,) = servers_at(site.move())
+        wait_until(lambda: is_ready(site), "both directors keep connections")
         file, daemon = site.folder / f"director{successor}.conf", site.pair.daemons[successor]
         file.write_text(re.sub(rf"real_server {server} {ECHO} [^}}]*}}", "", file.read_text()))
         daemon.wait_for("reload_applied", since=daemon.reload(), timeout=TIMEOUT)

@@ -33,7 +33,8 @@ class ServiceLookup:
         """Return the connection with these ends; ``None`` if it belongs to no service."""
         path = protocol, virtual, server
         if path not in self._found:
-            self._found[path] = self._find(*path)
+            key = self.service(*path)
+            self._found[path] = key and (self._forwards[key, server.address], key.fwmark)
         found = self._found[path]
         return found and OpenConnection(protocol, client, virtual, server, *found)
 
@@ -41,9 +42,8 @@ class ServiceLookup:
         """Return whether a service has this very address and port, and not a mark or all ports."""
         return connection.virtual in self._ports
 
-    def _find(
-        self, protocol: Protocol, virtual: DestKey, server: DestKey
-    ) -> tuple[Forward, int] | None:
+    def service(self, protocol: Protocol, virtual: DestKey, server: DestKey) -> ServiceKey | None:
+        """Return the service that leads from *virtual* to *server*."""
         family, marked = Family.of(virtual.address), self._marks.get(server)
         if marked is None and server.port == virtual.port:
             marked = self._marks.get(DestKey(server.address, 0))
@@ -54,5 +54,5 @@ class ServiceLookup:
             ServiceKey(family, protocol, virtual.address, 0),
         ):
             if key is not None and (key, server.address) in self._forwards:
-                return self._forwards[key, server.address], key.fwmark
+                return key
         return None
