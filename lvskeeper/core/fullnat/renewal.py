@@ -9,17 +9,20 @@ another real server, which deletes the copy too. So only known entries are renew
 ended when conntrack has dropped their connections. Before that, conntrack must keep the local port
 taken, which the server has in TIME_WAIT.
 
+An entry counts for its server's connection limit. So the renewed connections of TCP are looked up
+between the passes, and their entries end about when IPVS itself would have ended them.
+
 IPVS lists only a small table in time. For a large one, the roles show which entries it may have.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from math import inf
 from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct, field
 
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
-from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.ipvs.types import DestKey, Protocol
 
 PASSES: Final = 3
 """Passes within one timeout of IPVS, because the kernel may drop a message."""
@@ -27,6 +30,10 @@ ADOPTING_PASSES: Final = 2
 """A dump can miss an entry that conntrackd replaces meanwhile, as it does after a move."""
 ADOPTION_INTERVAL: Final = 5.0
 """Seconds between these passes."""
+LOOKUP_INTERVAL, LOOKUP_RATE = 5.0, 200
+"""Shortest time in seconds between two rounds of lookups, and most lookups per second."""
+MAX_WATCHED: Final = 20_000
+"""With more connections, the rounds would be too rare to see them in TIME_WAIT."""
 PRECISION: Final = 2.0
 """Seconds by which two readings of the same expiry time may differ."""
 UNACKNOWLEDGED_TIMEOUT: Final = 300
@@ -78,12 +85,14 @@ class _Known(Struct, gc=False):
     entry_until: float = -inf
     """The latest time at which its entry in IPVS expires."""
     is_missing: bool = False
+    is_renewed: bool = False
+    has_ended: bool = False
 
     def has_entry(self, now: float) -> bool:
         return now <= self.entry_until
 
     def update(self, expires_at: float, now: float) -> None:
-        self.is_missing = False
+        self.is_missing = self.has_ended = False
         if abs(expires_at - self.expires_at) > PRECISION:
             self.expires_at, self.changed_at = expires_at, now
 
@@ -95,7 +104,8 @@ class Renewals:
     def __init__(self) -> None:
         self._known: dict[_Key, _Known] = {}
         self._adoptions = ADOPTING_PASSES
-        self._passed_at = -inf
+        self._watched: list[_Known] = []
+        self._passed_at = self._looked_at = -inf
         self._timeout = inf
         """IPVS's timeout at the last pass. The renewed entries keep it if a reload raises it."""
         self._alone_since = inf
@@ -124,6 +134,29 @@ class Renewals:
             min(interval, ADOPTION_INTERVAL) if self.adopts else interval
         )
 
+    def is_lookup_due(self, now: float) -> bool:
+        """Return whether to call :meth:`take_dropped`."""
+        interval = max(LOOKUP_INTERVAL, len(self._watched) / LOOKUP_RATE)
+        return 0 < len(self._watched) <= MAX_WATCHED and now - self._looked_at >= interval
+
+    def take_dropped(
+        self, has_ended: Callable[[DestKey, DestKey], bool | None], now: float
+    ) -> list[OpenConnection]:
+        """Return the entries to end. *has_ended* answers ``None`` if conntrack has no entry.
+
+        A connection that has only vanished, as by a flush, may still need its entry in IPVS.
+        """
+        self._looked_at, dropped = now, []
+        self._watched = [known for known in self._watched if known.has_entry(now)]
+        for known in self._watched:
+            answer = has_ended(known.connection.client, known.connection.virtual)
+            if answer is not None:
+                known.has_ended = answer
+            elif known.has_ended:
+                known.entry_until = -inf
+                dropped.append(known.connection)
+        return dropped
+
     def plan(
         self,
         sightings: Iterable[Sighting],
@@ -140,6 +173,8 @@ class Renewals:
         """
         plan, before, self._known = Plan(), self._known, {}
         self._passed_at, self._timeout = now, timeout
+        if not self._watched:
+            self._looked_at = now
         for seen in sightings:
             key = seen.connection.client, seen.connection.virtual
             old = before.pop(key, None)
@@ -164,17 +199,22 @@ class Renewals:
                 plan.silent.append(seen.connection)
             elif renews and known.has_entry(now):
                 plan.renew.append(known.connection)
-                known.entry_until = now + timeout
+                known.entry_until, known.is_renewed = now + timeout, True
         self._forget(before, plan, listed, serves=serves)
+        self._watched = [
+            known
+            for known in self._known.values()
+            if known.is_renewed and known.connection.protocol is Protocol.TCP
+        ]
         self._adoptions = max(0, self._adoptions - 1)
         return plan
 
     def _keep_ended(self, key: _Key, known: _Known | None, seen: Sighting, *, serves: bool) -> None:
         """Remember the entry of an ended connection, because its client may use the port again."""
-        if self.adopts and not seen.is_copy and not serves:
+        if self.adopts and not (seen.is_copy or serves or (known and known.is_renewed)):
             known = _Known(seen.connection, seen.expires_at, self._passed_at, seen.expires_at)
         if known and known.has_entry(self._passed_at):
-            known.is_missing, self._known[key] = True, known
+            known.is_missing, known.has_ended, self._known[key] = True, True, known
 
     def _infer_entry(self, known: _Known, seen: Sighting, *, is_new: bool, is_synced: bool) -> None:
         if seen.is_copy and known.has_entry(self._passed_at) and not is_synced:

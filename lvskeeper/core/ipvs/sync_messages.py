@@ -5,7 +5,8 @@ connections. The kernel ignores what follows its header, so a beat needs no port
 gets through only if the real messages do.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import islice
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -81,11 +82,11 @@ def encode_probe(sync_id: int) -> bytes:
 
 
 def encode_connections(
-    sync_id: int, connections: Sequence[OpenConnection], *, ended: bool = False
+    sync_id: int, connections: Iterable[OpenConnection], *, ended: bool = False
 ) -> Iterator[bytes]:
     """Yield the messages that make IPVS know *connections*; it forgets *ended* ones in a second."""
-    for start in range(0, len(connections), _PER_MESSAGE):
-        part = connections[start : start + _PER_MESSAGE]
+    rest = iter(connections)
+    while part := list(islice(rest, _PER_MESSAGE)):
         body = b"".join(_encode(connection, ended=ended) for connection in part)
         yield _message(sync_id, len(part), body)
 

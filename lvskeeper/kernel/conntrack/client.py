@@ -235,6 +235,16 @@ class ConntrackClient:
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
+    def has_ended(self, client: DestKey, service: DestKey) -> bool | None:
+        """Return whether a TCP connection is closed or reset; ``None`` if it has no entry."""
+        family = Family.of(client.address)
+        key = attribute(TUPLE_ORIGINAL | NESTED, pack_tuple(Protocol.TCP, client, service, family))
+        try:
+            found = self.get(key, family)
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            refuse("connections", error)
+        return has_ended(found) if found else None
+
     def forget_one(self, protocol: Protocol, client: DestKey, service: DestKey) -> None:
         """Delete the entry of a connection, if it still exists."""
         self._change_one(CT_DELETE, protocol, client, service)

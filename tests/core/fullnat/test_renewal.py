@@ -4,6 +4,8 @@ import pytest
 
 from lvskeeper.core.fullnat.renewal import (
     ADOPTING_PASSES,
+    LOOKUP_INTERVAL,
+    LOOKUP_RATE,
     PASSES,
     Plan,
     Renewals,
@@ -43,6 +45,10 @@ class Director:
         expires_at = 432_000 + (0 if silent else self.now)
         found = [Sighting(each, copy, ended, expires_at, may_end) for each in connections]
         return self.renewals.plan(found, TIMEOUT, self.now, serves=serves, is_synced=synced, **more)
+
+    def ask(self, has_ended):
+        self.now += LOOKUP_INTERVAL
+        return self.renewals.take_dropped(lambda *_: has_ended, self.now)
 
     def change(self, *, has_left=False, alone=False):
         self.renewals.follow_role(self.now + STEP, has_left=has_left, is_alone=alone)
@@ -120,6 +126,33 @@ def test_the_entry_of_an_ended_connection_is_renewed_if_its_client_returns_at_th
     for copy in (False, True):
         assert director.look(OPEN, serves=False, ended=True, copy=copy) == Plan()
     assert director.change(alone=True).look(REUSED, serves=True) == Plan(renew=[OPEN])
+
+
+@pytest.mark.parametrize("serves", [False, True])
+@pytest.mark.parametrize(
+    ("answers", "ends"),
+    [
+        pytest.param((False, True, True, None), True, id="closed"),
+        pytest.param((False, None, None), False, id="flushed"),
+        pytest.param((True, False, None), False, id="used again, and flushed"),
+    ],
+)
+def test_a_renewed_entry_ends_between_passes_only_after_a_seen_end(serves, answers, ends):
+    director = Director().leave()
+    director.look(OPEN, serves=serves)
+    *before, last, after = (director.ask(answer) for answer in (*answers, None))
+    assert (any(before), last, after) == (False, [OPEN] * ends, [])
+    assert director.renewals.is_lookup_due(director.now + LOOKUP_INTERVAL) != ends
+
+
+def test_only_renewed_connections_are_looked_up_and_many_of_them_less_often():
+    many = [OPEN._replace(client=CLIENT._replace(port=port)) for port in range(10 * LOOKUP_RATE)]
+    director = Director()
+    director.look(*many, serves=True)
+    is_due = director.renewals.is_lookup_due
+    assert not is_due(director.now + STEP)
+    director.look(*many, serves=True, synced=True)
+    assert [is_due(director.now + later) for later in (9, 10)] == [False, True]
 
 
 def test_one_dump_may_miss_a_connection():

@@ -263,6 +263,23 @@ def test_a_backup_asks_again_when_ipvs_deletes_a_copy(site: SyncedPair) -> None:
         wait_until(has_copy, "it returns before a refresh", limit=MIN_REFRESH_INTERVAL / 3)
 
 
+def test_a_renewed_entry_stops_counting_when_conntrack_drops_its_ended_connection(site) -> None:
+    def listed():
+        return set(re.findall(r":(240\d) ", site.run(first, "ipvsadm", "-Lnc")))
+
+    first, setting = site.active, "net.netfilter.nf_conntrack_tcp_timeout_time_wait"
+    ending, staying = (connect_from(site, port, 80) for port in (2400, 2401))
+    for _ in range(2):
+        site.move()
+        wait_until(lambda: is_ready(site), "both directors keep connections")
+    assert listed() == {"2400", "2401"}
+    site.run(first, "sysctl", f"{setting}={SHORT}")
+    ask_once(ending)
+    wait_until(lambda: listed() == {"2401"}, "IPVS forgets the ended connection")
+    site.run(first, "sysctl", f"{setting}=120")
+    ask_once(staying)
+
+
 def test_a_copied_udp_flow_leaves_a_removed_server(site: SyncedPair) -> None:
     def servers_at(number):
         flow = ("-p", "udp", "-d", VIP4, "--dport", "89")

@@ -98,6 +98,16 @@ class IpvsRenewal(Component):
             self._has_failed = True
             await self._make_pass(self._director.spec, timeout, now)
             self._has_failed = False
+        elif self._renewals.is_lookup_due(now):
+            await self._end_dropped(now)
+
+    async def _end_dropped(self, now: float) -> None:
+        def find() -> list[OpenConnection]:
+            with contextlib.closing(ConntrackClient()) as conntrack:
+                return self._renewals.take_dropped(conntrack.has_ended, now)
+
+        if dropped := await asyncio.to_thread(find):
+            await self._sync.send_to_own_kernel((), _still_unused(dropped))
 
     async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
         renewals, serves, is_synced = self._renewals, self._serves, self._sync.brings_entries()
@@ -126,7 +136,8 @@ class IpvsRenewal(Component):
         if made.silent and not self._has_changed:
             await asyncio.to_thread(_end, made.silent)
         if made.renew or made.expire:
-            await self._sync.send_to_own_kernel(made.renew, made.expire, lambda: not self._serves)
+            ended = takewhile(lambda _: not self._serves, made.expire)
+            await self._sync.send_to_own_kernel(made.renew, ended)
 
     @property
     def _serves(self) -> bool:
@@ -142,6 +153,14 @@ def _sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> 
                 expires_at = time.monotonic() + entry.timeout
                 may_end = services.names_port(connection)
                 yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at, may_end)
+
+
+def _still_unused(connections: Iterable[OpenConnection]) -> Iterator[OpenConnection]:
+    """Skip the ports that a client has used again, because its connection shares the entry."""
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for connection in connections:
+            if conntrack.has_ended(connection.client, connection.virtual) is None:
+                yield connection
 
 
 def _prolong(connections: Iterable[OpenConnection], seconds: int) -> None:

@@ -2,8 +2,8 @@
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
-from itertools import chain, takewhile
+from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -95,26 +95,23 @@ class IpvsSync(Component):
         return not all(map(_is_local, self._director.client.daemons()))
 
     async def send_to_own_kernel(
-        self,
-        renewed: Sequence[OpenConnection],
-        ended: Sequence[OpenConnection],
-        may_end: Callable[[], bool],
+        self, renewed: Iterable[OpenConnection], ended: Iterable[OpenConnection]
     ) -> None:
-        """Send messages to this machine's backup daemon, and start one meanwhile if none runs."""
+        """Send messages to this machine's backup daemon, and start one meanwhile if none runs.
+
+        A thread takes each connection just before its message.
+        """
         async with self._sending:
-            await self._send_to_own_kernel(renewed, ended, may_end)
+            await self._send_to_own_kernel(renewed, ended)
 
     async def _send_to_own_kernel(
-        self,
-        renewed: Sequence[OpenConnection],
-        ended: Sequence[OpenConnection],
-        may_end: Callable[[], bool],
+        self, renewed: Iterable[OpenConnection], ended: Iterable[OpenConnection]
     ) -> None:
         client = self._director.client
         daemon = _backup_daemon(client) or _start_local(client)
         messages = chain(
             encode_connections(daemon.sync_id, renewed),
-            takewhile(lambda _: may_end(), encode_connections(daemon.sync_id, ended, ended=True)),
+            encode_connections(daemon.sync_id, ended, ended=True),
         )
         probe = encode_probe(daemon.sync_id)
         try:
