@@ -19,6 +19,8 @@ PAUSE = 1.0
 """Seconds between two new clients of a service, and between two requests of an open connection."""
 NEW_TIMEOUT = 2.5
 OPEN_TIMEOUT = 60.0
+SERVER_TIMEOUT = 600.0
+"""Longer than any trial, so that only a director can end a silent connection."""
 OPEN = 2
 """Lasting connections of each service."""
 GREETING, DATAGRAM, REQUEST = 64, 200, 3000
@@ -98,7 +100,7 @@ def _client_of(sock):
 
 def _echo(sock):
     with sock, contextlib.suppress(OSError):
-        sock.settimeout(2 * OPEN_TIMEOUT)
+        sock.settimeout(SERVER_TIMEOUT)
         sock.sendall(_greeting(*_client_of(sock)))
         while data := sock.recv(REQUEST):
             sock.sendall(data)
