@@ -5,12 +5,12 @@ copy from the peer translates its packets past IPVS, so they do not restart that
 an entry of IPVS if this director has served the connection before, or if a sync daemon runs.
 
 A sync message restarts the timer. But it also creates a missing entry, and replaces an entry with
-another real server, which deletes the copy too. So only known entries are renewed, and they are
-ended when conntrack has dropped their connections. Before that, conntrack must keep the local port
-taken, which the server has in TIME_WAIT.
+another real server, which deletes the copy too. So only known entries are renewed.
 
 An entry counts for its server's connection limit. So the renewed connections of TCP are looked up
-between the passes, and their entries end about when IPVS itself would have ended them.
+between the passes, and an entry is ended when conntrack has dropped its closed connection. Before
+that, conntrack must keep the local port taken, which the server has in TIME_WAIT. Any other entry
+expires by itself.
 
 IPVS lists only a small table in time. For a large one, the roles show which entries it may have.
 """
@@ -60,8 +60,6 @@ class Plan(Struct, frozen=True):
     """The result of a pass."""
 
     renew: list[OpenConnection] = field(default_factory=list)
-    expire: list[OpenConnection] = field(default_factory=list)
-    """Entries of IPVS whose connections conntrack has dropped."""
     silent: list[OpenConnection] = field(default_factory=list)
     """Copies that IPVS would have ended by now."""
 
@@ -84,7 +82,6 @@ class _Known(Struct, gc=False):
     changed_at: float
     entry_until: float = -inf
     """The latest time at which its entry in IPVS expires."""
-    is_missing: bool = False
     is_renewed: bool = False
     has_ended: bool = False
 
@@ -92,7 +89,7 @@ class _Known(Struct, gc=False):
         return now <= self.entry_until
 
     def update(self, expires_at: float, now: float) -> None:
-        self.is_missing = self.has_ended = False
+        self.has_ended = False
         if abs(expires_at - self.expires_at) > PRECISION:
             self.expires_at, self.changed_at = expires_at, now
 
@@ -200,11 +197,12 @@ class Renewals:
             elif renews and known.has_entry(now):
                 plan.renew.append(known.connection)
                 known.entry_until, known.is_renewed = now + timeout, True
-        self._forget(before, plan, listed, serves=serves)
+        self._known |= {key: known for key, known in before.items() if known.has_entry(now)}
         self._watched = [
             known
-            for known in self._known.values()
+            for key, known in self._known.items()
             if known.is_renewed and known.connection.protocol is Protocol.TCP
+            if listed is None or key in listed
         ]
         self._adoptions = max(0, self._adoptions - 1)
         return plan
@@ -214,7 +212,7 @@ class Renewals:
         if self.adopts and not (seen.is_copy or serves or (known and known.is_renewed)):
             known = _Known(seen.connection, seen.expires_at, self._passed_at, seen.expires_at)
         if known and known.has_entry(self._passed_at):
-            known.is_missing, known.has_ended, self._known[key] = True, True, known
+            known.has_ended, self._known[key] = True, known
 
     def _infer_entry(self, known: _Known, seen: Sighting, *, is_new: bool, is_synced: bool) -> None:
         if seen.is_copy and known.has_entry(self._passed_at) and not is_synced:
@@ -231,21 +229,3 @@ class Renewals:
         # A new copy has a fresh entry, or one of an earlier connection that a message would
         # replace. Only a director that does not serve gets a deleted copy back.
         return self.adopts or not (is_new and serves)
-
-    def _forget(
-        self,
-        gone: dict[_Key, _Known],
-        plan: Plan,
-        listed: Mapping[_Key, DestKey] | None,
-        *,
-        serves: bool,
-    ) -> None:
-        """End the entries of connections that two passes have missed, or one after their end."""
-        for key, known in gone.items():
-            if not known.has_entry(self._passed_at):
-                continue
-            # While this director serves, a new connection may use the same entry.
-            if serves or not known.is_missing:
-                known.is_missing, self._known[key] = True, known
-            elif listed is None or key in listed:
-                plan.expire.append(known.connection)

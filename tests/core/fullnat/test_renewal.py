@@ -112,12 +112,19 @@ def test_an_entry_that_ipvs_does_not_list_gets_no_message_but_one_listing_may_mi
     assert [director.look(serves=False, listed={}) for _ in "12"] == [Plan()] * 2
 
 
-@pytest.mark.parametrize("ended_here", [False, True])
-def test_the_entry_of_an_ended_connection_ends_after_conntracks_and_only_on_a_backup(ended_here):
-    director = Director().change(has_left=True) if ended_here else Director().leave()
-    assert director.look(OPEN, serves=False, ended=True, copy=not ended_here) == Plan()
-    assert director.look(serves=True) == Plan()
-    assert director.look(serves=False) == Plan(expire=[OPEN])
+def test_an_end_that_only_a_pass_has_seen_counts():
+    director = Director().leave()
+    assert director.look(OPEN, serves=False, ended=True) == Plan()
+    assert director.ask(None) == [OPEN]
+    director.look(serves=False)
+    assert director.renewals.is_empty
+
+
+def test_a_udp_flow_keeps_its_entry_although_conntrack_forgets_it_earlier():
+    director, flow = Director(), OPEN._replace(protocol=Protocol.UDP)
+    assert director.look(flow, serves=False, synced=True) == Plan(renew=[flow])
+    for _ in range(PASSES + 1):
+        assert (director.look(serves=False, synced=True), director.ask(None)) == (Plan(), [])
     assert director.renewals.is_empty
 
 
@@ -159,7 +166,6 @@ def test_one_dump_may_miss_a_connection():
     director = Director().leave()
     assert director.look(serves=False) == Plan()
     assert director.look(OPEN, serves=False) == Plan(renew=[OPEN])
-    assert [director.look(serves=False) for _ in "12"] == [Plan(), Plan(expire=[OPEN])]
 
 
 def test_a_silent_copy_ends_after_the_timeout_and_not_before():

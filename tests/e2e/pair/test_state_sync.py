@@ -280,9 +280,10 @@ def test_a_renewed_entry_stops_counting_when_conntrack_drops_its_ended_connectio
     ask_once(staying)
 
 
-def test_a_copied_udp_flow_leaves_a_removed_server(site: SyncedPair) -> None:
+@pytest.mark.parametrize("before_move", [False, True])
+def test_a_copied_udp_flow_leaves_a_removed_server(site: SyncedPair, before_move) -> None:
     def servers_at(number):
-        flow = ("-p", "udp", "-d", VIP4, "--dport", "89")
+        flow = ("-p", "udp", "-d", VIP4, "--sport", str(client.getsockname()[1]))
         return re.findall(r"src=(10\S+)", site.run(number, "conntrack", "-L", *flow))
 
     def has_another_server():
@@ -298,11 +299,13 @@ def test_a_copied_udp_flow_leaves_a_removed_server(site: SyncedPair) -> None:
         client.send(b"ping")
         client.recv(1000)
         wait_until(lambda: servers_at(successor), "the peer has the flow")
-        (server,) = servers_at(site.move())
+        (server,) = servers_at(successor if before_move else site.move())
         wait_until(lambda: is_ready(site), "both directors keep connections")
         file, daemon = site.folder / f"director{successor}.conf", site.pair.daemons[successor]
         file.write_text(re.sub(rf"real_server {server} {ECHO} [^}}]*}}", "", file.read_text()))
         daemon.wait_for("reload_applied", since=daemon.reload(), timeout=TIMEOUT)
+        if before_move:
+            site.move()
         wait_until(has_another_server, "IPVS schedules the flow again")
     for number in site.pair.daemons:
         site.run(number, "sysctl", "net.ipv4.vs.sync_persist_mode=0", f"{EXPIRE_NODEST}=0")

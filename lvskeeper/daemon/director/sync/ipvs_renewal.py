@@ -16,7 +16,7 @@ from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
+from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup, has_server
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -135,9 +135,20 @@ class IpvsRenewal(Component):
             return
         if made.silent and not self._has_changed:
             await asyncio.to_thread(_end, made.silent)
-        if made.renew or made.expire:
-            ended = takewhile(lambda _: not self._serves, made.expire)
-            await self._sync.send_to_own_kernel(made.renew, ended)
+        renewed = made.renew
+        if renewed and self._protocol is Protocol.UDP:
+            renewed = self._with_server(spec, renewed)
+        if renewed:
+            await self._sync.send_to_own_kernel(renewed, ())
+
+    def _with_server(self, spec: DirectorSpec, flows: list[OpenConnection]) -> list[OpenConnection]:
+        """Skip flows whose server has left IPVS: their entries would keep them from another one."""
+        client, services = self._director.client, ServiceLookup(spec)
+        paths = {(flow.virtual, flow.server) for flow in flows}
+        keys = {path: key for path in paths if (key := services.service(Protocol.UDP, *path))}
+        table = {key: client.destinations(key) for key in client.find(set(keys.values()))}
+        served = {path for path, key in keys.items() if has_server(table.get(key, ()), path[1])}
+        return [flow for flow in flows if (flow.virtual, flow.server) in served]
 
     @property
     def _serves(self) -> bool:

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
+from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup, has_server
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -42,8 +42,8 @@ class OrphanedFlows(Component):
         self._searched_as, self._searched_at = role(), -inf
         self._seen_at: dict[_Path, float] = {}
         """When IPVS last had each server, or when its copies were found."""
-        self._confirmed: set[_Path] = set()
-        """The servers that IPVS has had since then: a backup's checks may fail for all of them."""
+        self._checked_by: dict[_Path, float] = {}
+        """From when a missing server counts as failed: a backup's checks may fail for all."""
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -53,12 +53,15 @@ class OrphanedFlows(Component):
     async def _follow(self) -> None:
         spec, role, now = self._director.spec, self._role(), time.monotonic()
         if not (spec.state_sync and spec.state_sync.by_vrrp and (role.master or role.others)):
-            self._seen_at, self._confirmed, self._searched_at = {}, set(), -inf
+            self._seen_at, self._checked_by, self._searched_at = {}, {}, -inf
             return
         if role != self._searched_as or now - self._searched_at >= SEARCH_INTERVAL:
             paths = await asyncio.to_thread(_find_copies, spec)
             self._seen_at = {path: self._seen_at.get(path, now) for path in paths}
-            self._confirmed &= paths
+            times = _check_times(spec) if paths else {}
+            self._checked_by = {
+                path: self._checked_by.get(path, now + times[path.service]) for path in paths
+            }
             self._searched_as, self._searched_at = role, now
         for path in self._orphaned(now) if self._seen_at else ():
             if await asyncio.to_thread(_forget, path, is_alone=role.alone):
@@ -69,17 +72,25 @@ class OrphanedFlows(Component):
         services = client.find({path.service for path in self._seen_at})
         table = {key: client.destinations(key) for key in services}
         for path in self._seen_at:
-            servers = table.get(path.service, {})
-            if path.server in servers or DestKey(path.server.address, 0) in servers:
-                self._seen_at[path] = now
-                self._confirmed.add(path)
-        timeout = client.timeouts().udp
-        urgent = self._confirmed if read_number(EXPIRE_NODEST) else ()
+            if has_server(table.get(path.service, ()), path.server):
+                self._seen_at[path] = self._checked_by[path] = now
+        timeout, is_urgent = client.timeouts().udp, read_number(EXPIRE_NODEST)
         return [
             path
             for path, seen_at in self._seen_at.items()
-            if table.get(path.service) and now - seen_at > (0 if path in urgent else timeout)
+            if table.get(path.service)
+            and (now - seen_at > timeout or (is_urgent and now > self._checked_by[path]))
         ]
+
+
+def _check_times(spec: DirectorSpec) -> dict[ServiceKey, float]:
+    """Return the seconds within which all checks of each service have a new result."""
+    times: dict[ServiceKey, float] = {}
+    for virtual in spec.virtual_servers:
+        checks = (check for server in virtual.servers for check in server.checks)
+        longest = max((check.delay_loop + check.connect_timeout for check in checks), default=0)
+        times |= dict.fromkeys(virtual.keys, longest)
+    return times
 
 
 def _find_copies(spec: DirectorSpec) -> set[_Path]:
