@@ -46,7 +46,10 @@ class Risk(StrEnum):
         "IPVS's sync daemon is not running: connections through DR and TUN, persistence and "
         "connection counts are lost"
     )
-    UNREACHED = "IPVS's messages do not pass between the directors, so DR and TUN lose connections"
+    UNREACHED = (
+        "IPVS's messages do not pass between the directors, so DR and TUN lose connections, "
+        "and so does NAT without conntrack"
+    )
 
 
 _EMPTY: Final = frozenset({Risk.ABSENT, Risk.SILENT, Risk.FLUSHED, Risk.UNSYNCED, Risk.UNREACHED})
@@ -66,7 +69,7 @@ class Facts(Struct, frozen=True):
     tracks: bool = True
     """Whether any service needs conntrackd."""
     direct: bool | None = True
-    """Whether the peer's IPVS gets the connections through DR and TUN; ``None`` while unknown."""
+    """Whether the peer's IPVS gets the connections that have no copy; ``None`` while unknown."""
     delayed: bool = False
     """Whether connections have waited too long for their copy."""
     entries: int = 0

@@ -179,15 +179,15 @@ SYNCED: Final = (
     Requirement(
         "net/ipv4/vs/sync_threshold",
         "0 1",
-        "connections through DR and TUN reach the peer late, and a fail-over cuts the new ones",
+        "IPVS sends its connections to the peer late, and a fail-over cuts the new ones",
     ),
     Requirement(
         "net/ipv4/vs/sync_refresh_period",
         10,
-        "each packet of a connection through DR and TUN sends a message to the peer",
+        "IPVS sends the peer a message for each packet",
     ),
 )
-"""Needed if ``state_sync`` must keep connections through DR and TUN."""
+"""Needed if ``state_sync`` must keep connections that only IPVS knows."""
 
 
 def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:

@@ -7,8 +7,9 @@ from typing import Final
 import pytest
 
 from lvskeeper.cli.client import Client
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import VIP4, WEB
-from lvskeeper.lab.synced import DOWNLOAD, SyncedPair, wait_until
+from lvskeeper.lab.synced import DOWNLOAD, OpenConnections, SyncedPair, wait_until
 from lvskeeper.lab.topology import local_addresses, real_server
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(600)]
@@ -20,28 +21,61 @@ SERVICES: Final = "".join(
     f"  real_server {real_server(1)[0]} {real_port} {{\n    weight 1\n  }}\n}}\n"
     for port, real_port in ((80, WEB), (83, DOWNLOAD))
 )
+ONLY_REPLIES: Final = (
+    "table ip replies { chain forward { type filter hook forward priority 0; policy drop; "
+    "ip saddr 10.1.0.0/16 accept; }; }"
+)
+
+
+def start(site: SyncedPair, delay: int, *, without: str) -> None:
+    site.write(synced=True, copy_after=delay)
+    for file in site.folder.glob("director?.conf"):
+        text = re.sub(rf" +{without} .*\n", "", file.read_text())
+        file.write_text(text.partition("virtual_server")[0] + SERVICES)
+    # An address that moves with the VIPs is the gateway of the real servers.
+    site.pair.lab.router.ip(f"route add {CLIENTS} via {local_addresses()[0][0]}")
+    site.pair.lab.servers[0].ip(f"route replace {CLIENTS} via 10.1.1.1")
+    site.start()
+    wait_until_ready(site)
+
+
+def wait_until_ready(site: SyncedPair) -> None:
+    def keeps(number: int) -> bool:
+        director = Client(site.pair.daemons[number].run_dir).snapshot().director
+        return bool(director and director.state_sync and director.state_sync.keeps)
+
+    wait_until(lambda: keeps(1) and keeps(2), "both directors keep connections")
+
+
+def move_there_and_back(site: SyncedPair, clients: OpenConnections) -> None:
+    for _ in range(2):
+        wait_until_ready(site)
+        site.move()
+        assert clients.survivors() == dict.fromkeys(KINDS, 3)
 
 
 @pytest.mark.parametrize("delay", [0, 30])
 def test_connections_through_nat_outlive_a_move_and_the_way_back(
     tmp_path: Path, delay: int
 ) -> None:
-    def keeps(number: int) -> bool:
-        director = Client(site.pair.daemons[number].run_dir).snapshot().director
-        return bool(director and director.state_sync.keeps)
-
     with SyncedPair(tmp_path) as site:
-        site.write(synced=True, copy_after=delay)
-        for file in tmp_path.glob("director?.conf"):
-            text = re.sub(r"  lvs_sync_daemon .*\n", "", file.read_text())
-            file.write_text(text.partition("virtual_server")[0] + SERVICES)
-        # An address that moves with the VIPs is the gateway of the real servers.
-        site.pair.lab.router.ip(f"route add {CLIENTS} via {local_addresses()[0][0]}")
-        site.pair.lab.servers[0].ip(f"route replace {CLIENTS} via 10.1.1.1")
-        site.start()
-        wait_until(lambda: keeps(1) and keeps(2), "both directors keep connections")
+        start(site, delay, without="lvs_sync_daemon")
         with site.open_connections(KINDS, 3) as clients:
-            for _ in range(2):
-                wait_until(lambda: keeps(1) and keeps(2), "both directors keep connections")
-                site.move()
-                assert clients.survivors() == dict.fromkeys(KINDS, 3)
+            move_there_and_back(site, clients)
+
+
+@pytest.mark.parametrize("delay", [0, 30])
+def test_with_a_sync_daemon_they_stay_in_ipvs_and_reach_a_late_peer(tmp_path, delay) -> None:
+    with SyncedPair(tmp_path) as site:
+        for number in (1, 2):
+            site.run(number, "sysctl", "net.ipv4.vs.sync_threshold=3 50")
+            site.run(number, "nft", ONLY_REPLIES)
+        start(site, delay, without="sync_refresh_period")
+        backup = 3 - site.active
+        assert site.run(backup, "sysctl", "-n", "net.ipv4.vs.sync_threshold").split() == ["0", "1"]
+        site.stop(backup)
+        with site.open_connections(KINDS, 3) as clients:
+            site.pair.daemons[3 - backup].wait_for("state_sync_peer_lost", timeout=TIMEOUT)
+            assert not site.in_ipvs(backup)
+            site.pair.restart_director(backup)
+            move_there_and_back(site, clients)

@@ -237,6 +237,23 @@ def returns_through_director(virtual: VirtualServerSpec) -> bool:
 
 def copies_nat(spec: DirectorSpec) -> bool:
     """Return whether ``state_sync`` needs connections through plain NAT in conntrack."""
+    return _keeps_nat(spec) and not leaves_nat_to_ipvs(spec)
+
+
+def leaves_nat_to_ipvs(spec: DirectorSpec) -> bool:
+    """Return whether ``lvs_sync_daemon`` can keep the connections through NAT without conntrack.
+
+    They then stay in IPVS after a move. A copy would bypass it, and pass other firewall rules.
+    """
+    sync, daemon = spec.state_sync, spec.sync
+    if not (sync and sync.by_vrrp and daemon) or daemon.implied:
+        return False
+    if (sync.may_split and daemon.follows) or dict(spec.sysctls).get("conntrack"):
+        return False
+    return _keeps_nat(spec) and not any(map(needs_conntrack, spec.virtual_servers))
+
+
+def _keeps_nat(spec: DirectorSpec) -> bool:
     servers = (server for virtual in spec.virtual_servers for server in virtual.servers)
     return spec.state_sync is not None and any(server.forward is Forward.NAT for server in servers)
 

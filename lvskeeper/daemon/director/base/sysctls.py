@@ -12,6 +12,7 @@ from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, Protocol, Se
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import (
     copies_nat,
+    leaves_nat_to_ipvs,
     needs_conntrack,
     returns_through_director,
 )
@@ -98,6 +99,8 @@ class _Needs(Struct, frozen=True):
     fast_path: tuple[Requirement, ...] = ()
     datagrams: tuple[Requirement, ...] = ()
     redispatch: tuple[Requirement, ...] = ()
+    untracked_nat: tuple[Requirement, ...] = ()
+    """What ``state_sync`` needs while only IPVS knows the connections through NAT."""
 
 
 @final
@@ -155,6 +158,7 @@ class ManagedSysctls:
         needed += (CHECKSUMS,) if self._needs.checksums else ()
         needed += (TEMPLATES,) if spec.expires_templates else ()
         needed += self._needs.datagrams + self._needs.redispatch
+        needed += () if self.firewalled else self._needs.untracked_nat
         names = {item.name for item in needed}
         needed += tuple(item for item in self._needs.fast_path if item.name not in names)
         self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
@@ -276,6 +280,7 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
         syncs, resets, copies_nat(spec), delays, fast_path=required_by_fast_path(spec),
         datagrams=required_by_udp(spec), redispatch=required_by_redispatch(spec),
+        untracked_nat=_for_prompt_sync(spec) if leaves_nat_to_ipvs(spec) else (),
     )  # fmt: skip
 
 
@@ -308,11 +313,12 @@ def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
         return needed
     # The sync daemon usually waits for a number of packets, which IPVS may never see.
     late = "`fast_path` stays off, because connections would reach the peer late"
+    return (*needed, *(replace(sysctl, consequence=late) for sysctl in _for_prompt_sync(spec)))
+
+
+def _for_prompt_sync(spec: DirectorSpec) -> tuple[Requirement, ...]:
     configured = {item.name for item in _configured(spec)}
-    return (
-        *needed,
-        *(replace(sysctl, consequence=late) for sysctl in SYNCED if sysctl.name not in configured),
-    )
+    return tuple(sysctl for sysctl in SYNCED if sysctl.name not in configured)
 
 
 def servers_behind(spec: DirectorSpec) -> dict[str, tuple[Address, ...]]:

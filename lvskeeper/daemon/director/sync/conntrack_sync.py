@@ -353,7 +353,7 @@ class ConntrackSync(Component):
             figures=self._figures,
             unsynced=self._ipvs.lacking,
             tracks=spec.tracks,
-            direct=self._ipvs.reaches_peer if spec.direct else True,
+            direct=self._ipvs.reaches_peer if spec.direct or self._ipvs.carries_nat else True,
             delayed=self._young.is_late,
             entries=entries(),
             untracked=self._copies_nat and read_number(COPIES.name) == 0,

@@ -57,14 +57,15 @@ class IpvsLink:
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
             self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
 
-    async def fill_peers(self, spec: DirectorSpec, *, serving: bool) -> None:
+    async def fill_peers(self, spec: DirectorSpec, *, serving: bool, with_nat: bool) -> None:
         """Send the connections to peers that lack them, unless this backup has only copies."""
         if not (nodes := self._peers.unfilled()):
             return
         if serving:
             began = _now()
             listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
-            found = await asyncio.to_thread(lambda: list(_direct_connections(spec, listed)))
+            uncopied = _uncopied_connections(spec, listed, with_nat=with_nat)
+            found = await asyncio.to_thread(list, uncopied)
             if self._closed:
                 return
             self._cut_at = began if _now() - began >= FILL_TIMEOUT else -inf
@@ -78,13 +79,16 @@ class IpvsLink:
         self._socket.close()
 
 
-def _direct_connections(
-    spec: DirectorSpec, listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey]]
+def _uncopied_connections(
+    spec: DirectorSpec,
+    listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey]],
+    *,
+    with_nat: bool,
 ) -> Iterator[OpenConnection]:
-    """Yield the *listed* connections through DR and TUN."""
+    """Yield the *listed* connections through DR and TUN, and *with_nat* all others too."""
     services = ServiceLookup(spec)
     for connection in starmap(services.connection, listed):
-        if connection is not None and connection.forward not in TRANSLATING:
+        if connection is not None and (with_nat or connection.forward not in TRANSLATING):
             yield connection
 
 

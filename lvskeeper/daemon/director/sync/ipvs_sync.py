@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.core.ipvs.sync_messages import OpenConnection, encode_connections, encode_probe
 from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.base.desired_ruleset import leaves_nat_to_ipvs
 from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.director.sync.ipvs_link import IpvsLink
 from lvskeeper.daemon.ipc.channel import SyncRole
@@ -19,7 +20,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket, target_of
 from lvskeeper.kernel.netlink.rtnetlink import index_of
-from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
@@ -55,6 +56,7 @@ class IpvsSync(Component):
         self._began = False
         """Whether the daemons have run under this configuration."""
         self._link: IpvsLink | None = None
+        self._may_carry_nat = False
         self._file = SyncFile(director.run_dir)
 
     @property
@@ -76,8 +78,13 @@ class IpvsSync(Component):
         return not self._directions() <= self._own
 
     @property
+    def carries_nat(self) -> bool:
+        """Whether only the sync daemon brings the connections through NAT to the peer."""
+        return self._may_carry_nat and not read_number(COPIES.name)
+
+    @property
     def reaches_peer(self) -> bool | None:
-        """Whether the peer gets the connections through DR and TUN; ``None`` while unknown."""
+        """Whether the peer gets the connections of IPVS; ``None`` while unknown."""
         if self._link is None:
             return False if self._spec is None else None
         return self._link.works
@@ -138,6 +145,7 @@ class IpvsSync(Component):
             # Daemons with the old settings must be stopped or replaced.
             self._own |= self._directions()
         self._spec, self._began = spec.sync, False
+        self._may_carry_nat = leaves_nat_to_ipvs(spec)
         # If IPVS cannot be opened, skip the daemons so that a stop can continue.
         if (self._spec is not None or self.has_daemons) and self._director.is_open():
             self._start_and_stop(self._director.client)
@@ -164,7 +172,7 @@ class IpvsSync(Component):
     def problems(self) -> Iterator[ProblemView]:
         if self._link is not None and self._link.is_partial:
             yield ProblemView(
-                "the peer may lack idle connections through DR and TUN: listing them took too long",
+                "the peer may lack idle connections of IPVS: listing them took too long",
                 "Each gets there with its next packet. Linux 6.14 lists them faster.",
                 keyword="state_sync",
             )
@@ -177,7 +185,7 @@ class IpvsSync(Component):
     async def _exchange_beats(self) -> None:
         sync = self._director.spec.state_sync
         daemon = None
-        if self._spec and self._own and sync and sync.direct:
+        if self._spec and self._own and sync and (sync.direct or self._may_carry_nat):
             daemon = self._spec.daemon
         if self._link is not None and self._link.daemon != daemon:
             self._drop_link()
@@ -189,7 +197,7 @@ class IpvsSync(Component):
         spec = self._director.spec
         if self._link is not None and spec.state_sync is not None:
             serving = self.role.master or self.role.others or not spec.state_sync.by_vrrp
-            await self._link.fill_peers(spec, serving=serving)
+            await self._link.fill_peers(spec, serving=serving, with_nat=self.carries_nat)
 
     def _drop_link(self) -> None:
         if self._link is not None:

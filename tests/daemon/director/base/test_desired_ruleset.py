@@ -5,8 +5,16 @@ from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.ruleset import Source
 from lvskeeper.core.fullnat.synproxy import SynProxy
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
-from lvskeeper.daemon.director.base.desired_ruleset import EMPTY, ruleset_of, summary, union
+from lvskeeper.daemon.director.base.desired_ruleset import (
+    EMPTY,
+    copies_nat,
+    leaves_nat_to_ipvs,
+    ruleset_of,
+    summary,
+    union,
+)
 from lvskeeper.daemon.specs.director import (
     DefenceSpec,
     DirectorSpec,
@@ -14,6 +22,7 @@ from lvskeeper.daemon.specs.director import (
     PoolSpec,
     RealServerSpec,
     StateSyncSpec,
+    SyncSpec,
     SynProxySpec,
     TcpDefence,
     VirtualServerSpec,
@@ -117,6 +126,22 @@ def test_replies_through_nat_are_held_where_copies_are_delayed(forward, delay, i
 def test_syns_from_blocked_ports_are_held_only_beside_cookies(cookies) -> None:
     spec = replace(director(WEB, cookies=cookies), state_sync=StateSyncSpec())
     assert ruleset_of(spec).hold.has_cookies is (cookies is not None)
+
+
+def test_nat_needs_no_copies_only_where_the_files_sync_daemon_covers_it() -> None:
+    daemon = SyncSpec(SyncDaemon(SyncState.MASTER, "sync", 1), "web")
+    pair = StateSyncSpec(by_vrrp=True)
+    spec = replace(director(WEB, forward=Forward.NAT), state_sync=pair, sync=daemon)
+    assert (leaves_nat_to_ipvs(spec), copies_nat(spec)) == (True, False)
+    for change in (
+        {"sync": None},
+        {"sync": replace(daemon, implied=True)},
+        {"state_sync": replace(pair, may_split=True)},
+        {"state_sync": replace(pair, by_vrrp=False)},
+        {"sysctls": (("conntrack", 1),)},
+        {"virtual_servers": spec.virtual_servers + director(MARK).virtual_servers},
+    ):
+        assert copies_nat(replace(spec, **change)), change
 
 
 def test_copies_of_plain_nat_need_the_table_even_without_a_hold() -> None:

@@ -21,5 +21,5 @@ async def test_a_listing_that_reaches_its_time_limit_is_partial(monkeypatch, lim
         # The loopback returns the beats, so the link is its own peer
         with contextlib.closing(IpvsLink(SyncDaemon(SyncState.MASTER, "lo"))) as link:
             await until(lambda: link.exchange_beats(ready=True) or link._peers.unfilled())
-            await link.fill_peers(DirectorSpec(), serving=True)
+            await link.fill_peers(DirectorSpec(), serving=True, with_nat=False)
             assert link.is_partial is partial
