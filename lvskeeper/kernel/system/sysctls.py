@@ -175,19 +175,19 @@ ASYMMETRIC: Final = Requirement(
 """Needed if one node forwards the requests of a connection and another one the responses."""
 
 
-SYNCED: Final = (
-    Requirement(
-        "net/ipv4/vs/sync_threshold",
-        "0 1",
-        "IPVS sends its connections to the peer late, and a fail-over cuts the new ones",
-    ),
-    Requirement(
-        "net/ipv4/vs/sync_refresh_period",
-        10,
-        "IPVS sends the peer a message for each packet",
-    ),
-)
-"""Needed if ``state_sync`` must keep connections that only IPVS knows."""
+SYNC_PERIOD: Final = 10
+"""Most seconds between two sync messages of a busy connection."""
+
+
+def required_for_sync(shortest_timeout: int = 0) -> tuple[Requirement, ...]:
+    """Return what IPVS requires to send its connections at once, and again before they expire."""
+    late = "IPVS sends its connections to the peer late, and a fail-over cuts the new ones"
+    untimely = "IPVS sends its connections to the peer with each packet, or after they expire there"
+    period = min(max(shortest_timeout // 3, 1), SYNC_PERIOD) if shortest_timeout else SYNC_PERIOD
+    return (
+        Requirement("net/ipv4/vs/sync_threshold", "0 1", late),
+        Requirement("net/ipv4/vs/sync_refresh_period", period, untimely),
+    )
 
 
 def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:

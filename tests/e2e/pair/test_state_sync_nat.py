@@ -30,7 +30,7 @@ ONLY_REPLIES: Final = (
 def start(site: SyncedPair, delay: int, *, without: str) -> None:
     site.write(synced=True, copy_after=delay)
     for file in site.folder.glob("director?.conf"):
-        text = re.sub(rf" +{without} .*\n", "", file.read_text())
+        text = re.sub(without, "", file.read_text())
         file.write_text(text.partition("virtual_server")[0] + SERVICES)
     # An address that moves with the VIPs is the gateway of the real servers.
     site.pair.lab.router.ip(f"route add {CLIENTS} via {local_addresses()[0][0]}")
@@ -59,7 +59,7 @@ def test_connections_through_nat_outlive_a_move_and_the_way_back(
     tmp_path: Path, delay: int
 ) -> None:
     with SyncedPair(tmp_path) as site:
-        start(site, delay, without="lvs_sync_daemon")
+        start(site, delay, without="lvs_sync_daemon .*")
         with site.open_connections(KINDS, 3) as clients:
             move_there_and_back(site, clients)
 
@@ -69,13 +69,23 @@ def test_with_a_sync_daemon_they_stay_in_ipvs_and_reach_a_late_peer(tmp_path, de
     with SyncedPair(tmp_path) as site:
         for number in (1, 2):
             site.run(number, "sysctl", "net.ipv4.vs.sync_threshold=3 50")
+            site.run(number, "ipvsadm", "--set", "0", "0", "6")
             site.run(number, "nft", ONLY_REPLIES)
-        start(site, delay, without="sync_refresh_period")
+        start(site, delay, without="sync_refresh_period .*")
         backup = 3 - site.active
-        assert site.run(backup, "sysctl", "-n", "net.ipv4.vs.sync_threshold").split() == ["0", "1"]
+        names = "net.ipv4.vs.sync_threshold", "net.ipv4.vs.sync_refresh_period"
+        assert site.run(backup, "sysctl", "-n", *names).split() == ["0", "1", "2"]
         site.stop(backup)
         with site.open_connections(KINDS, 3) as clients:
             site.pair.daemons[3 - backup].wait_for("state_sync_peer_lost", timeout=TIMEOUT)
             assert not site.in_ipvs(backup)
             site.pair.restart_director(backup)
             move_there_and_back(site, clients)
+
+
+def test_the_sync_daemon_runs_both_ways_if_instances_can_move_apart(tmp_path) -> None:
+    with SyncedPair(tmp_path) as site:
+        start(site, 0, without=r"(?s)vrrp_sync_group .*?\n}")
+        for number in (1, 2):
+            daemons = site.run(number, "ipvsadm", "-L", "--daemon")
+            assert re.findall(r"(\w+) sync daemon", daemons) == ["master", "backup"]

@@ -241,14 +241,12 @@ def copies_nat(spec: DirectorSpec) -> bool:
 
 
 def leaves_nat_to_ipvs(spec: DirectorSpec) -> bool:
-    """Return whether ``lvs_sync_daemon`` can keep the connections through NAT without conntrack.
+    """Return whether IPVS's sync daemon can keep the connections through NAT without conntrack.
 
     They then stay in IPVS after a move. A copy would bypass it, and pass other firewall rules.
     """
-    sync, daemon = spec.state_sync, spec.sync
-    if not (sync and sync.by_vrrp and daemon) or daemon.implied:
-        return False
-    if (sync.may_split and daemon.follows) or dict(spec.sysctls).get("conntrack"):
+    is_pair = spec.state_sync is not None and spec.state_sync.by_vrrp
+    if not (is_pair and spec.sync) or dict(spec.sysctls).get("conntrack"):
         return False
     return _keeps_nat(spec) and not any(map(needs_conntrack, spec.virtual_servers))
 

@@ -8,6 +8,7 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from lvskeeper.core.ipvs.dialect import Dialect, Traits
+from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, Protocol, ServiceFlag
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import (
@@ -31,7 +32,6 @@ from lvskeeper.kernel.system.sysctls import (
     RESCHEDULES,
     RESETS,
     ROOT,
-    SYNCED,
     TEMPLATES,
     VISIBLE,
     Finding,
@@ -43,6 +43,7 @@ from lvskeeper.kernel.system.sysctls import (
     required_for_fullnat,
     required_for_missed_packets,
     required_for_replies,
+    required_for_sync,
     strict_filter,
 )
 from lvskeeper.observe.events import catalogue as events
@@ -99,8 +100,8 @@ class _Needs(Struct, frozen=True):
     fast_path: tuple[Requirement, ...] = ()
     datagrams: tuple[Requirement, ...] = ()
     redispatch: tuple[Requirement, ...] = ()
-    untracked_nat: tuple[Requirement, ...] = ()
-    """What ``state_sync`` needs while only IPVS knows the connections through NAT."""
+    untracked_nat: bool = False
+    """Whether ``state_sync`` leaves the connections through NAT to IPVS's sync daemon."""
 
 
 @final
@@ -115,6 +116,8 @@ class ManagedSysctls:
         """Findings about values that work but have a disadvantage."""
         self._spec: DirectorSpec | None = None
         self._needs = _Needs()
+        self.timeouts = Timeouts()
+        """IPVS's present timeouts, which another program may have set."""
         self.firewalled = False
         """Whether a firewall on this machine drops replies unless conntrack knows them."""
 
@@ -154,11 +157,10 @@ class ManagedSysctls:
         needed += (RESETS,) if self._needs.resets else ()
         needed += (COPIES,) if self._needs.copies else ()
         needed += (EVENTS,) if self._needs.delays else ()
-        needed += SYNCED if self._needs.syncs else ()
+        needed += self._required_by_sync(spec)
         needed += (CHECKSUMS,) if self._needs.checksums else ()
         needed += (TEMPLATES,) if spec.expires_templates else ()
         needed += self._needs.datagrams + self._needs.redispatch
-        needed += () if self.firewalled else self._needs.untracked_nat
         names = {item.name for item in needed}
         needed += tuple(item for item in self._needs.fast_path if item.name not in names)
         self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
@@ -183,6 +185,16 @@ class ManagedSysctls:
             taken |= {item.name for item in configured}
             self._report_policies(item for item in POLICIES if item.name not in taken)
         return any(finding.state is State.SET for finding in found)
+
+    def _required_by_sync(self, spec: DirectorSpec) -> tuple[Requirement, ...]:
+        wanted, present = spec.timeouts, self.timeouts
+        shortest = min(wanted.tcp or present.tcp, wanted.udp or present.udp)
+        # The fast path stays off with any other period than its own.
+        needed = required_for_sync(0 if self._needs.fast_path else shortest)
+        if self._needs.syncs:
+            return needed
+        is_needed = self._needs.untracked_nat and not self.firewalled
+        return _unconfigured(needed, spec) if is_needed else ()
 
     def _ensure(self, wanted: Iterable[Requirement], *, set_allowed: bool) -> list[Finding]:
         return ensure(wanted, set_allowed=set_allowed, root=self._root)
@@ -280,7 +292,7 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
         syncs, resets, copies_nat(spec), delays, fast_path=required_by_fast_path(spec),
         datagrams=required_by_udp(spec), redispatch=required_by_redispatch(spec),
-        untracked_nat=_for_prompt_sync(spec) if leaves_nat_to_ipvs(spec) else (),
+        untracked_nat=leaves_nat_to_ipvs(spec),
     )  # fmt: skip
 
 
@@ -313,12 +325,13 @@ def required_by_fast_path(spec: DirectorSpec) -> tuple[Requirement, ...]:
         return needed
     # The sync daemon usually waits for a number of packets, which IPVS may never see.
     late = "`fast_path` stays off, because connections would reach the peer late"
-    return (*needed, *(replace(sysctl, consequence=late) for sysctl in _for_prompt_sync(spec)))
+    synced = _unconfigured(required_for_sync(), spec)
+    return (*needed, *(replace(sysctl, consequence=late) for sysctl in synced))
 
 
-def _for_prompt_sync(spec: DirectorSpec) -> tuple[Requirement, ...]:
+def _unconfigured(needed: Iterable[Requirement], spec: DirectorSpec) -> tuple[Requirement, ...]:
     configured = {item.name for item in _configured(spec)}
-    return tuple(sysctl for sysctl in SYNCED if sysctl.name not in configured)
+    return tuple(sysctl for sysctl in needed if sysctl.name not in configured)
 
 
 def servers_behind(spec: DirectorSpec) -> dict[str, tuple[Address, ...]]:

@@ -85,10 +85,17 @@ def _uncopied_connections(
     *,
     with_nat: bool,
 ) -> Iterator[OpenConnection]:
-    """Yield the *listed* connections through DR and TUN, and *with_nat* all others too."""
+    """Yield the *listed* connections through DR and TUN, and *with_nat* those through NAT.
+
+    UDP through NAT follows with its next datagram. If its entry arrived before its server is in the
+    peer's IPVS, the flow would never leave that server.
+    """
     services = ServiceLookup(spec)
     for connection in starmap(services.connection, listed):
-        if connection is not None and (with_nat or connection.forward not in TRANSLATING):
+        if connection is not None and (
+            connection.forward not in TRANSLATING
+            or (with_nat and connection.protocol is not Protocol.UDP)
+        ):
             yield connection
 
 

@@ -56,7 +56,7 @@ class IpvsSync(Component):
         self._began = False
         """Whether the daemons have run under this configuration."""
         self._link: IpvsLink | None = None
-        self._may_carry_nat = False
+        self._may_carry_nat = self._may_split = False
         self._file = SyncFile(director.run_dir)
 
     @property
@@ -146,6 +146,7 @@ class IpvsSync(Component):
             self._own |= self._directions()
         self._spec, self._began = spec.sync, False
         self._may_carry_nat = leaves_nat_to_ipvs(spec)
+        self._may_split = spec.state_sync is not None and spec.state_sync.may_split
         # If IPVS cannot be opened, skip the daemons so that a stop can continue.
         if (self._spec is not None or self.has_daemons) and self._director.is_open():
             self._start_and_stop(self._director.client)
@@ -208,6 +209,9 @@ class IpvsSync(Component):
         if self._spec is None:
             return frozenset()
         if not self._spec.follows:
+            return BOTH
+        # The connections of the other instances have no other way to the peer.
+        if self._may_split and self.carries_nat and not read_number(_BACKUP_ONLY):
             return BOTH
         return frozenset({SyncState.MASTER if self.role.master else SyncState.BACKUP})
 

@@ -128,15 +128,15 @@ def test_syns_from_blocked_ports_are_held_only_beside_cookies(cookies) -> None:
     assert ruleset_of(spec).hold.has_cookies is (cookies is not None)
 
 
-def test_nat_needs_no_copies_only_where_the_files_sync_daemon_covers_it() -> None:
+def test_nat_needs_no_copies_only_where_a_sync_daemon_covers_it() -> None:
     daemon = SyncSpec(SyncDaemon(SyncState.MASTER, "sync", 1), "web")
     pair = StateSyncSpec(by_vrrp=True)
     spec = replace(director(WEB, forward=Forward.NAT), state_sync=pair, sync=daemon)
     assert (leaves_nat_to_ipvs(spec), copies_nat(spec)) == (True, False)
+    assert leaves_nat_to_ipvs(replace(spec, sync=replace(daemon, implied=True)))
+    assert leaves_nat_to_ipvs(replace(spec, state_sync=replace(pair, may_split=True)))
     for change in (
         {"sync": None},
-        {"sync": replace(daemon, implied=True)},
-        {"state_sync": replace(pair, may_split=True)},
         {"state_sync": replace(pair, by_vrrp=False)},
         {"sysctls": (("conntrack", 1),)},
         {"virtual_servers": spec.virtual_servers + director(MARK).virtual_servers},
