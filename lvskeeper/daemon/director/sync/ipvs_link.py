@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import os
 from collections.abc import Iterable, Iterator
+from functools import cache
 from itertools import starmap, takewhile
 from math import inf
 from typing import Final, final
@@ -21,6 +22,8 @@ from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
+from lvskeeper.kernel.netlink.rtnetlink import ways_out
+from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 
 FILL_TIMEOUT: Final = 60.0
 """Timeout in seconds for listing the connections; a stop does not wait for the listing."""
@@ -85,18 +88,24 @@ def _uncopied_connections(
     *,
     with_nat: bool,
 ) -> Iterator[OpenConnection]:
-    """Yield the *listed* connections through DR and TUN, and *with_nat* those through NAT.
-
-    UDP through NAT follows with its next datagram. If its entry arrived before its server is in the
-    peer's IPVS, the flow would never leave that server.
-    """
+    """Yield the *listed* connections through DR and TUN, and *with_nat* some through NAT."""
     services = ServiceLookup(spec)
-    for connection in starmap(services.connection, listed):
-        if connection is not None and (
-            connection.forward not in TRANSLATING
-            or (with_nat and connection.protocol is not Protocol.UDP)
+    # The entries of the peer's VIPs may be outdated here, and would replace its own.
+    is_held = cache(lambda vip: ways_out({vip}).get(vip) == LOOPBACK)
+    for connection in filter(None, starmap(services.connection, listed)):
+        if connection.forward not in TRANSLATING or (
+            with_nat and _can_be_sent(connection) and is_held(connection.virtual.address)
         ):
             yield connection
+
+
+def _can_be_sent(connection: OpenConnection) -> bool:
+    """Return false for a connection through NAT that must follow with its next packet.
+
+    The listing has no firewall mark, and a wrong guess binds the entry to another service. A UDP
+    flow would never leave a server that enters the peer's IPVS later than its entry.
+    """
+    return not connection.fwmark and connection.protocol is not Protocol.UDP
 
 
 def _now() -> float:

@@ -1,4 +1,4 @@
-"""The link that gives a new peer the connections through DR and TUN."""
+"""The link that gives a new peer the connections that only IPVS knows."""
 
 import contextlib
 
@@ -7,8 +7,9 @@ from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
-from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink
-from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
+from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink, _uncopied_connections
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 
@@ -23,3 +24,25 @@ async def test_a_listing_that_reaches_its_time_limit_is_partial(monkeypatch, lim
             await until(lambda: link.exchange_beats(ready=True) or link._peers.unfilled())
             await link.fill_peers(DirectorSpec(), serving=True, with_nat=False)
             assert link.is_partial is partial
+
+
+async def test_of_nat_a_peer_gets_only_tcp_to_a_held_address_without_a_mark():
+    def nat(key, to):
+        return VirtualServerSpec(str(key), (key,), "rr", (RealServerSpec(*to, Forward.NAT),))
+
+    held, other, client, server, marked = (DestKey(bytes((10, 0, 0, n)), 80) for n in range(1, 6))
+    listed = [
+        (Protocol.TCP, client, held, server),
+        (Protocol.TCP, client, other, server),
+        (Protocol.UDP, client, held, server),
+        (Protocol.TCP, client, held, marked),
+    ]
+    by_port = (nat(ServiceKey(Family.INET, kind, *vip), to) for kind, _, vip, to in listed)
+    by_mark = nat(ServiceKey(Family.INET, Protocol.TCP, fwmark=7), marked)
+    spec = DirectorSpec(virtual_servers=(*by_port, by_mark))
+    with empty_namespace():
+        run("ip link set lo up")
+        run("ip addr add 10.0.0.1/32 dev lo")
+        sent = [each[:4] for each in _uncopied_connections(spec, listed, with_nat=True)]
+        assert sent == listed[:1]
+        assert not list(_uncopied_connections(spec, listed, with_nat=False))
