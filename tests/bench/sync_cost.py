@@ -26,10 +26,14 @@ from support.kernel.copied_entries import add_copies
 from support.paths import TESTS
 
 from lvskeeper.core.fullnat.renewal import PASSES
-from lvskeeper.core.ipvs.types import DestKey, Family, Protocol
+from lvskeeper.core.ipvs.sync_messages import OpenConnection, encode_connections
+from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol
+from lvskeeper.daemon.director.sync.ipvs_sync import LOCAL, READ_TIME
 from lvskeeper.daemon.director.sync.stuck_handshakes import TIME_WAIT
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, ends_of
 from lvskeeper.kernel.conntrack.own_entries import tuple_of
+from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER
 from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.lab.netns import inside
@@ -140,6 +144,9 @@ def many_open(slowness: float) -> None:
         for number, space in enumerate(site.pair.lab.directors, 1):
             site.run(number, "sysctl", "-w", "net.netfilter.nf_conntrack_events=0")
             inside(space.name, lambda: add_copies(clients, service, server))
+            inside(space.name, lambda: add_ipvs_entries(clients, service, server))
+            if active_in_ipvs(site, number) < MANY:
+                sys.exit("IPVS has not taken all entries")
         interval = IPVS_TIMEOUTS[0] / PASSES
         print(f"          {MANY:,} connections are open; three passes take {3 * interval:g} s")
         time.sleep(2 * interval)  # the first pass only notes them
@@ -149,9 +156,26 @@ def many_open(slowness: float) -> None:
         for number, before in began.items():
             share = (renewing_time(site, number) - before) / interval / slowness
             role = "master" if number == active else "backup"
-            if active_in_ipvs(site, number) < MANY:
+            sample = site.run(number, "head", "-1000", "/proc/net/ip_vs_conn").splitlines()[1:]
+            is_fresh = all(int(line.split()[8]) > interval for line in sample)
+            if active_in_ipvs(site, number) < MANY or not is_fresh:
                 sys.exit(f"the {role} has not renewed all connections")
             show(Bound(f"{MANY:,} open: share of a core, {role}", share, 0, MAX_SHARE, ""))
+
+
+def add_ipvs_entries(clients: Sequence[DestKey], service: DestKey, server: DestKey) -> None:
+    """Create the entries that a move there and back leaves, by sync messages."""
+    entries = (OpenConnection(Protocol.TCP, each, service, server, Forward.NAT) for each in clients)
+    with contextlib.ExitStack() as stack:
+        ipvs = stack.enter_context(contextlib.closing(IpvsClient()))
+        ipvs.open()
+        daemon = next((each for each in ipvs.daemons() if each.state is LOCAL.state), LOCAL)
+        if daemon is LOCAL:
+            ipvs.start_daemon(LOCAL)
+            stack.callback(ipvs.stop_daemon, LOCAL.state)
+        sender = stack.enter_context(contextlib.closing(SyncSocket(daemon, local=True)))
+        sender.send_slowly(encode_connections(daemon.sync_id, entries))
+        time.sleep(READ_TIME)
 
 
 def active_in_ipvs(site: SyncedPair, number: int) -> int:
