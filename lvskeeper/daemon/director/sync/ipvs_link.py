@@ -39,6 +39,7 @@ class IpvsLink:
         self.daemon = daemon
         self._socket = SyncSocket(daemon)
         self._peers = SyncPeers(int.from_bytes(os.urandom(8)), _now())
+        self._met: set[int] = set()
         self._closed = False
         self._cut_at = -inf
 
@@ -60,20 +61,25 @@ class IpvsLink:
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
             self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
 
-    async def fill_peers(self, spec: DirectorSpec, *, serving: bool, with_nat: bool) -> None:
+    async def fill_peers(
+        self, spec: DirectorSpec, *, serving: bool, with_nat: bool, is_split: bool = False
+    ) -> None:
         """Send the connections to peers that lack them, unless this backup has only copies."""
         if not (nodes := self._peers.unfilled()):
             return
         if serving:
+            # A peer that was only cut off may have served the same VIPs, and know better.
+            with_nat &= not self._met.issuperset(nodes)
             began = _now()
             listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
-            uncopied = _uncopied_connections(spec, listed, with_nat=with_nat)
+            uncopied = _uncopied_connections(spec, listed, with_nat=with_nat, is_split=is_split)
             found = await asyncio.to_thread(list, uncopied)
             if self._closed:
                 return
             self._cut_at = began if _now() - began >= FILL_TIMEOUT else -inf
             messages = encode_connections(self.daemon.sync_id, found)
             await asyncio.to_thread(self._socket.send_slowly, messages)
+        self._met = set(nodes)
         self._peers.on_filled(nodes, _now())
 
     def close(self) -> None:
@@ -87,15 +93,23 @@ def _uncopied_connections(
     listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey]],
     *,
     with_nat: bool,
+    is_split: bool = False,
 ) -> Iterator[OpenConnection]:
-    """Yield the *listed* connections through DR and TUN, and *with_nat* some through NAT."""
+    """Yield the *listed* connections through DR and TUN, and *with_nat* some through NAT.
+
+    With *is_split*, the peer is master of some instances.
+    """
     services = ServiceLookup(spec)
     # The entries of the peer's VIPs may be outdated here, and would replace its own.
     is_held = cache(lambda vip: ways_out({vip}).get(vip) == LOOPBACK)
     for connection in filter(None, starmap(services.connection, listed)):
-        if connection.forward not in TRANSLATING or (
-            with_nat and _can_be_sent(connection) and is_held(connection.virtual.address)
-        ):
+        vip = connection.virtual.address
+        if connection.forward in TRANSLATING:
+            is_wanted = with_nat and _can_be_sent(connection) and is_held(vip)
+        else:
+            # The address of a marked connection need not be on any director.
+            is_wanted = bool(not is_split or connection.fwmark or is_held(vip))
+        if is_wanted:
             yield connection
 
 

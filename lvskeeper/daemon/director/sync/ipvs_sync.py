@@ -198,7 +198,10 @@ class IpvsSync(Component):
         spec = self._director.spec
         if self._link is not None and spec.state_sync is not None:
             serving = self.role.master or self.role.others or not spec.state_sync.by_vrrp
-            await self._link.fill_peers(spec, serving=serving, with_nat=self.carries_nat)
+            is_split = spec.state_sync.by_vrrp and not self.role.alone
+            await self._link.fill_peers(
+                spec, serving=serving, with_nat=self.carries_nat, is_split=is_split
+            )
 
     def _drop_link(self) -> None:
         if self._link is not None:

@@ -46,3 +46,16 @@ async def test_of_nat_a_peer_gets_only_tcp_to_a_held_address_without_a_mark():
         sent = [each[:4] for each in _uncopied_connections(spec, listed, with_nat=True)]
         assert sent == listed[:1]
         assert not list(_uncopied_connections(spec, listed, with_nat=False))
+
+
+async def test_a_peer_that_serves_a_vip_gets_none_of_its_direct_connections():
+    vip, client, server = (DestKey(bytes((10, 0, 0, n)), 80) for n in range(1, 4))
+    key, real = ServiceKey(Family.INET, Protocol.TCP, *vip), RealServerSpec(*server, Forward.DR)
+    spec = DirectorSpec(virtual_servers=(VirtualServerSpec(str(key), (key,), "rr", (real,)),))
+    listed = [(Protocol.TCP, client, vip, server)]
+    with empty_namespace():
+        assert list(_uncopied_connections(spec, listed, with_nat=False))
+        assert not list(_uncopied_connections(spec, listed, with_nat=False, is_split=True))
+        run("ip link set lo up")
+        run("ip addr add 10.0.0.1/32 dev lo")
+        assert list(_uncopied_connections(spec, listed, with_nat=False, is_split=True))
