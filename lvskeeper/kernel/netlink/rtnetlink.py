@@ -45,6 +45,7 @@ from lvskeeper.kernel.netlink.rtnetlink_codec import (
     IFADDR,
     IFINFO,
     IFLA_IFNAME,
+    LOOPBACK,
     METRIC6_BEFORE,
     NUMBER,
     RTA_DST,
@@ -124,6 +125,11 @@ def ways_out(destinations: Iterable[Address]) -> dict[Address, int]:
     """Return :meth:`RouteClient.way_out` for each destination. Raises :class:`OperatorError`."""
     with RouteClient() as client:
         return {address: client.way_out(address) for address in destinations}
+
+
+def is_own_address(address: Address) -> bool:
+    """Return whether this machine has *address*. Raises :class:`OperatorError`."""
+    return ways_out({address})[address] == LOOPBACK
 
 
 @final

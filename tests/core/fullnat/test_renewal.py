@@ -110,6 +110,7 @@ def test_an_entry_that_ipvs_does_not_list_gets_no_message_but_one_listing_may_mi
     assert director.look(OPEN, serves=False, synced=True, listed={}) == Plan()
     assert director.look(OPEN, serves=False) == Plan(renew=[OPEN])
     assert [director.look(serves=False, listed={}) for _ in "12"] == [Plan()] * 2
+    assert not director.renewals.is_lookup_due(director.now + STEP)
 
 
 def test_an_end_that_only_a_pass_has_seen_counts():
@@ -123,6 +124,7 @@ def test_an_end_that_only_a_pass_has_seen_counts():
 def test_a_udp_flow_keeps_its_entry_although_conntrack_forgets_it_earlier():
     director, flow = Director(), OPEN._replace(protocol=Protocol.UDP)
     assert director.look(flow, serves=False, synced=True) == Plan(renew=[flow])
+    assert not director.renewals.is_lookup_due(director.now + STEP)
     for _ in range(PASSES + 1):
         assert (director.look(serves=False, synced=True), director.ask(None)) == (Plan(), [])
     assert director.renewals.is_empty

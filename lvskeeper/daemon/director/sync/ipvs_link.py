@@ -22,8 +22,7 @@ from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
-from lvskeeper.kernel.netlink.rtnetlink import ways_out
-from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink import is_own_address
 
 FILL_TIMEOUT: Final = 60.0
 """Timeout in seconds for listing the connections; a stop does not wait for the listing."""
@@ -40,6 +39,7 @@ class IpvsLink:
         self._socket = SyncSocket(daemon)
         self._peers = SyncPeers(int.from_bytes(os.urandom(8)), _now())
         self._met: set[int] = set()
+        """The peers that last got the connections; a restarted one has a new id."""
         self._closed = False
         self._cut_at = -inf
 
@@ -101,7 +101,7 @@ def _uncopied_connections(
     """
     services = ServiceLookup(spec)
     # The entries of the peer's VIPs may be outdated here, and would replace its own.
-    is_held = cache(lambda vip: ways_out({vip}).get(vip) == LOOPBACK)
+    is_held = cache(is_own_address)
     for connection in filter(None, starmap(services.connection, listed)):
         vip = connection.virtual.address
         if connection.forward in TRANSLATING:

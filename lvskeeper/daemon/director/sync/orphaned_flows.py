@@ -16,8 +16,7 @@ from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup, has_ser
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.netlink.rtnetlink import ways_out
-from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
+from lvskeeper.kernel.netlink.rtnetlink import is_own_address
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number
 from lvskeeper.typing_compat import override
 
@@ -110,8 +109,7 @@ def _find_copies(spec: DirectorSpec) -> set[_Path]:
 
 def _forget(path: _Path, *, is_alone: bool) -> bool:
     """Delete the flows; return false if their VIP is on the peer, which may reach the server."""
-    vip = path.virtual.address
-    if not is_alone and ways_out({vip}).get(vip) != LOOPBACK:
+    if not (is_alone or is_own_address(path.virtual.address)):
         return False
     with contextlib.closing(ConntrackClient()) as conntrack:
         conntrack.forget(Protocol.UDP, path.virtual, path.server)
