@@ -5,7 +5,7 @@ from typing import Generic, Protocol, TypeVar, final
 
 import msgspec
 
-from lvskeeper.daemon.runtime.saved_file import save_state, this_kernel
+from lvskeeper.daemon.runtime.saved_file import storing, this_kernel, write_whole
 
 
 class Saved(Protocol):
@@ -38,4 +38,6 @@ class KernelFile(Generic[S]):
     def save(self, **fields: object) -> None:
         """Write the *fields* and ``kernel`` atomically. Raises :class:`OperatorError`."""
         fields["kernel"] = this_kernel()
-        save_state(self.path, msgspec.json.encode(self._kind(**fields)))
+        # An fsync would delay adverts on a busy disk, and the file is void after a crash anyway.
+        with storing(self.path):
+            write_whole(self.path, msgspec.json.encode(self._kind(**fields)))
