@@ -26,7 +26,7 @@ import pytest
 from _pytest.runner import runtestprotocol
 from _pytest.unraisableexception import collect_unraisable
 from support.harness.crashes import CRASHED
-from support.harness.isolation import isolate_files, isolate_network_and_processes
+from support.harness.isolation import isolate_files, isolate_network_and_processes, keep_in_memory
 from support.harness.privileges import why_no_namespaces
 from support.harness.stalls import Stalls
 
@@ -180,6 +180,8 @@ class Lanes:
                     os.setpriority(os.PRIO_PROCESS, 0, TIMED_NICENESS)
             if not why_no_namespaces():
                 isolate_files()
+                if timed and not inside_vm():
+                    keep_in_memory(folder)
                 if items[0].get_closest_marker("first_namespaces") is None:
                     isolate_network_and_processes()
             capture = self._config.pluginmanager.getplugin("capturemanager")

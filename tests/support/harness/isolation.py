@@ -3,6 +3,7 @@
 import contextlib
 import os
 import subprocess
+from pathlib import Path
 
 from lvskeeper.lab.syscalls import (
     CLONE_NEWNET,
@@ -24,6 +25,14 @@ def isolate_files() -> None:
     # keepalived logs there, too. A serial console stalls the whole machine while it writes.
     with contextlib.suppress(FileNotFoundError):
         mount(os.devnull, "/dev/console", "none", MS_BIND)
+
+
+def keep_in_memory(folder: Path) -> None:
+    """Put the empty *folder* on a tmpfs, like /run: a busy disk stalls a daemon that writes there.
+
+    Call it after :func:`isolate_files`. The files end with this process.
+    """
+    mount("tmp", str(folder), "tmpfs", options=f"mode={folder.stat().st_mode & 0o7777:o}")
 
 
 def isolate_network_and_processes() -> None:
