@@ -91,7 +91,7 @@ def _their_link_goes_down(pair: Match, weaker: Duel) -> None:
     pair.expect_addresses(OWN)
     pair.expect_states(weaker, (M, "SILENCE"), since=since)
     pair.expect_gap(weaker, THEIRS, after=now)
-    pair.expect_burst(weaker, after=now)
+    pair.expect_burst(weaker, after=now, is_new_link=True)
     pair.lan.theirs.ip(f"link set {DEVICE} up")
     pair.expect_master(THEIRS, weaker)
     pair.expect_states(weaker, (M, "SILENCE"), (B, "HIGHER_PRIORITY"), since=since)

@@ -14,6 +14,7 @@ from support.vrrp.lan import OWN, PROMPT, THEIRS, Announced, Frame, Keepalived, 
 from support.vrrp.two_hosts import DEVICE, HERE4, HERE6, HERE_LINK, THERE4, THERE6, THERE_LINK
 from support.waiting import LIMIT
 
+from lvskeeper.core.vrrp.announce import NEW_LINK_INTERVAL
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.replay import Step, replay
 from lvskeeper.core.vrrp.spec import AnnounceSpec
@@ -337,11 +338,11 @@ class Match:
         elif resigned:
             assert f"({duel.name}) Backup received priority 0" in self.keepalived.log()
 
-    def expect_burst(self, duel: Duel, *, after: float) -> None:
+    def expect_burst(self, duel: Duel, *, after: float, is_new_link: bool = False) -> None:
         """Check that our first advert since *after* is followed by one burst of announcements.
 
         More of them may follow only if the daemon has read an advert since it became master, or
-        was late with its own.
+        was late with its own. With *is_new_link*, it also refreshes them at intervals.
         """
         first = self.lan.wire.wait_for_advert(OWN, duel.vrid, since=after)
         spec = AnnounceSpec()
@@ -369,7 +370,9 @@ class Match:
             assert beats(times[0]) <= 3, shown
             assert beats(times[spec.repeat - 1]) <= 1 + spec.delay / 2 / duel.interval, shown
             burst = [at for at in times if at - first < spec.delay / 2]
-            if len(burst) > spec.repeat and not self._read_as_master(duel):
+            lasted = max(burst, default=first) - first
+            refreshes = round(lasted / NEW_LINK_INTERVAL) if is_new_link else 0
+            if len(burst) > spec.repeat + refreshes and not self._read_as_master(duel):
                 assert Occasion.STALL in self._occasions(duel), shown
 
     def _occasions(self, duel: Duel) -> set[Occasion]:
