@@ -1,6 +1,7 @@
 """``state_sync`` for a file with nothing but NAT: no other feature turns connection tracking on."""
 
 import re
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -83,9 +84,18 @@ def test_with_a_sync_daemon_they_stay_in_ipvs_and_reach_a_late_peer(tmp_path, de
             move_there_and_back(site, clients)
 
 
-def test_the_sync_daemon_runs_both_ways_if_instances_can_move_apart(tmp_path) -> None:
+def test_a_director_that_serves_without_sending_has_a_problem(tmp_path) -> None:
+    def has_problem(number):
+        snapshot = Client(site.pair.daemons[number].run_dir).snapshot()
+        return any("follows an instance" in str(problem) for problem in snapshot.refusals)
+
     with SyncedPair(tmp_path) as site:
         start(site, 0, without=r"(?s)vrrp_sync_group .*?\n}")
-        for number in (1, 2):
-            daemons = site.run(number, "ipvsadm", "-L", "--daemon")
-            assert re.findall(r"(\w+) sync daemon", daemons) == ["master", "backup"]
+        active = site.active
+        assert not any(map(has_problem, (1, 2)))
+        run_dir = str(site.pair.daemons[active].run_dir)
+        site.run(
+            active, sys.executable, "-m", "lvskeeper", "handover", "web6", "--run-dir", run_dir
+        )
+        wait_until(lambda: has_problem(3 - active), "the master of web6 has a problem")
+        assert not has_problem(active)

@@ -61,9 +61,7 @@ class IpvsLink:
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
             self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
 
-    async def fill_peers(
-        self, spec: DirectorSpec, *, serving: bool, with_nat: bool, is_split: bool = False
-    ) -> None:
+    async def fill_peers(self, spec: DirectorSpec, *, serving: bool, with_nat: bool) -> None:
         """Send the connections to peers that lack them, unless this backup has only copies."""
         if not (nodes := self._peers.unfilled()):
             return
@@ -72,7 +70,7 @@ class IpvsLink:
             with_nat &= not self._met.issuperset(nodes)
             began = _now()
             listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
-            uncopied = _uncopied_connections(spec, listed, with_nat=with_nat, is_split=is_split)
+            uncopied = _uncopied_connections(spec, listed, with_nat=with_nat)
             found = await asyncio.to_thread(list, uncopied)
             if self._closed:
                 return
@@ -93,23 +91,15 @@ def _uncopied_connections(
     listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey]],
     *,
     with_nat: bool,
-    is_split: bool = False,
 ) -> Iterator[OpenConnection]:
-    """Yield the *listed* connections through DR and TUN, and *with_nat* some through NAT.
-
-    With *is_split*, the peer is master of some instances.
-    """
+    """Yield the *listed* connections through DR and TUN, and *with_nat* some through NAT."""
     services = ServiceLookup(spec)
     # The entries of the peer's VIPs may be outdated here, and would replace its own.
     is_held = cache(is_own_address)
     for connection in filter(None, starmap(services.connection, listed)):
-        vip = connection.virtual.address
-        if connection.forward in TRANSLATING:
-            is_wanted = with_nat and _can_be_sent(connection) and is_held(vip)
-        else:
-            # The address of a marked connection need not be on any director.
-            is_wanted = bool(not is_split or connection.fwmark or is_held(vip))
-        if is_wanted:
+        if connection.forward not in TRANSLATING or (
+            with_nat and _can_be_sent(connection) and is_held(connection.virtual.address)
+        ):
             yield connection
 
 

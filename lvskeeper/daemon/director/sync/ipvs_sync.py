@@ -56,7 +56,7 @@ class IpvsSync(Component):
         self._began = False
         """Whether the daemons have run under this configuration."""
         self._link: IpvsLink | None = None
-        self._may_carry_nat = self._may_split = False
+        self._may_carry_nat = False
         self._file = SyncFile(director.run_dir)
 
     @property
@@ -146,7 +146,6 @@ class IpvsSync(Component):
             self._own |= self._directions()
         self._spec, self._began = spec.sync, False
         self._may_carry_nat = leaves_nat_to_ipvs(spec)
-        self._may_split = spec.state_sync is not None and spec.state_sync.may_split
         # If IPVS cannot be opened, skip the daemons so that a stop can continue.
         if (self._spec is not None or self.has_daemons) and self._director.is_open():
             self._start_and_stop(self._director.client)
@@ -177,6 +176,19 @@ class IpvsSync(Component):
                 "Each gets there with its next packet. Linux 6.14 lists them faster.",
                 keyword="state_sync",
             )
+        if self._serves_without_sending():
+            yield ProblemView(
+                "a move would cut the connections that only IPVS knows: the sync daemon follows an "
+                "instance of which this director is not master",
+                "Remove the instance from `lvs_sync_daemon`, so that it runs in both directions.",
+                keyword="state_sync",
+            )
+
+    def _serves_without_sending(self) -> bool:
+        sync = self._director.spec.state_sync
+        if not (sync and sync.may_split and (sync.direct or self.carries_nat)):
+            return False
+        return self.role.others and self._directions() == {SyncState.BACKUP}
 
     async def _restore_daemons(self) -> None:
         """Start daemons that another program has stopped, or whose device was created again."""
@@ -198,10 +210,7 @@ class IpvsSync(Component):
         spec = self._director.spec
         if self._link is not None and spec.state_sync is not None:
             serving = self.role.master or self.role.others or not spec.state_sync.by_vrrp
-            is_split = spec.state_sync.by_vrrp and not self.role.alone
-            await self._link.fill_peers(
-                spec, serving=serving, with_nat=self.carries_nat, is_split=is_split
-            )
+            await self._link.fill_peers(spec, serving=serving, with_nat=self.carries_nat)
 
     def _drop_link(self) -> None:
         if self._link is not None:
@@ -212,9 +221,6 @@ class IpvsSync(Component):
         if self._spec is None:
             return frozenset()
         if not self._spec.follows:
-            return BOTH
-        # The connections of the other instances have no other way to the peer.
-        if self._may_split and self.carries_nat and not read_number(_BACKUP_ONLY):
             return BOTH
         return frozenset({SyncState.MASTER if self.role.master else SyncState.BACKUP})
 
