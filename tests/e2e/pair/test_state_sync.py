@@ -411,7 +411,7 @@ def test_without_state_sync_the_same_death_cuts_what_ipvs_cannot_keep(site: Sync
     site.pair.restart_director(successor)
     wait_until(lambda: not site.conntrackd(active), "its conntrackd ends")
     assert not site.conntrackd(successor)
-    with site.open_connections(KINDS, EACH) as clients:
+    with site.open_connections(KINDS, EACH, fresh_ports=True) as clients:
         assert site.active == active
         site.destroy(active)
         site.served_by(successor)
