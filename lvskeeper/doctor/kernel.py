@@ -217,7 +217,7 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     wanted += (CHECKSUMS,) if needs.checksums else ()
     wanted += required_by_fast_path(needs.director) if needs.director else ()
     wanted += required_by_redispatch(needs.director) if needs.director and not needs.native else ()
-    wanted += required_by_udp(needs.director) if needs.director and needs.fullnat else ()
+    wanted += required_by_udp(needs.director) if needs.director and not needs.native else ()
     kept = wanted if needs.manages_sysctls else ()
     found = ensure(wanted, set_allowed=False, root=root)
     if needs.fullnat:

@@ -210,8 +210,8 @@ def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:
 
 
 def required_for_datagrams(idle: int) -> tuple[Requirement, ...]:
-    """Return what FULLNAT requires to keep UDP flows for the *idle* seconds that IPVS allows."""
-    lost = "with FULLNAT, what a UDP server sends after a silence is lost"
+    """Return what conntrack requires to keep UDP flows for the *idle* seconds that IPVS allows."""
+    lost = "what a UDP server sends after a silence can be lost"
     udp = "net/netfilter/nf_conntrack_udp_timeout"
     return tuple(Requirement(name, idle, lost, at_least=True) for name in (udp, f"{udp}_stream"))
 

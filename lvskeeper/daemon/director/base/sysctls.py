@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from lvskeeper.core.ipvs.dialect import Dialect, Traits
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, Protocol, ServiceFlag
-from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import (
     copies_nat,
     leaves_nat_to_ipvs,
@@ -302,13 +301,16 @@ def required_by_redispatch(spec: DirectorSpec) -> tuple[Requirement, ...]:
 
 
 def required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
-    """Return the sysctls for UDP with FULLNAT on a stock kernel.
+    """Return the sysctls for UDP with FULLNAT, or with copies of NAT, on a stock kernel.
 
+    With NAT, a gateway would masquerade the server's side of a flow that conntrack has forgotten.
     DNS needs none: its servers only send replies, and a longer timeout would make its many flows
     hold their ports for longer.
     """
+    tracked = TRANSLATING if copies_nat(spec) else {Forward.FULLNAT}
     needed = any(
-        uses_fullnat(virtual) and not virtual.flags & ServiceFlag.ONE_PACKET
+        any(server.forward in tracked for server in virtual.servers)
+        and not virtual.flags & ServiceFlag.ONE_PACKET
         for virtual in spec.virtual_servers
         for key in virtual.keys
         if key.fwmark or (key.protocol is Protocol.UDP and key.port != DNS)

@@ -226,6 +226,18 @@ def test_plain_nat_is_tracked_only_if_it_is_copied(tmp_path: Path, sync, value) 
     assert tree.read("ipv4/vs/conntrack") == value
 
 
+@pytest.mark.parametrize(
+    ("sync", "port", "seconds"),
+    [(None, 5060, 30), (StateSyncSpec(), 5060, 300), (StateSyncSpec(), 53, 30)],
+)
+def test_copied_udp_through_nat_is_tracked_as_long_as_in_ipvs(tmp_path, sync, port, seconds):
+    tree, name = Tree(tmp_path), "netfilter/nf_conntrack_udp_timeout"
+    tree.write(name, 30)
+    service = replace(NAT, keys=(ServiceKey(Family.INET, Protocol.UDP, KEY.address, port),))
+    tree.apply(DirectorSpec(virtual_servers=(service,), state_sync=sync))
+    assert tree.read(name) == seconds
+
+
 def test_a_policy_is_reported_once_with_its_price_and_never_set(tmp_path: Path) -> None:
     tree = Tree(tmp_path, expire_nodest_conn=0, conn_reuse_mode=0)
 
