@@ -100,7 +100,7 @@ def clients_of(
     }
     found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
     if by_server:
-        for protocol, client, virtual, server in open_connections(LISTING_TIMEOUT):
+        for protocol, client, virtual, server, _ in open_connections(LISTING_TIMEOUT):
             if (key := by_server.get((protocol, virtual, server))) is not None:
                 found.setdefault(key, []).append(client)
     return found
@@ -108,17 +108,17 @@ def clients_of(
 
 def open_connections(
     seconds: float,
-) -> Iterator[tuple[Protocol, DestKey, DestKey, DestKey]]:
-    """Yield protocol, client, virtual service and real server of open connections.
+) -> Iterator[tuple[Protocol, DestKey, DestKey, DestKey, int]]:
+    """Yield protocol, client, virtual service, real server and seconds left of open connections.
 
     It ends after *seconds*; see :data:`LISTING_TIMEOUT`.
     """
     read_end = functools.lru_cache(4096)(_read_end)  # services and servers are few
     for words in map(bytes.split, connection_lines(seconds)):
         # Templates of persistence have the client's port 0.
-        if len(words) > 7 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
+        if len(words) > 8 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
             ends = read_end(words[3], words[4]), read_end(words[5], words[6])
-            yield Protocol[words[0].decode()], _read_end(words[1], words[2]), *ends
+            yield Protocol[words[0].decode()], _read_end(words[1], words[2]), *ends, int(words[8])
 
 
 def servers_of_entries(protocol: Protocol) -> dict[tuple[DestKey, DestKey], DestKey] | None:

@@ -3,9 +3,10 @@
 import asyncio
 import contextlib
 import os
+import time
 from collections.abc import Iterable, Iterator
 from functools import cache
-from itertools import starmap, takewhile
+from itertools import takewhile
 from math import inf
 from typing import Final, final
 
@@ -16,7 +17,7 @@ from lvskeeper.core.ipvs.sync_messages import (
     encode_beat,
     encode_connections,
 )
-from lvskeeper.core.ipvs.sync_peers import SyncPeers
+from lvskeeper.core.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -37,48 +38,65 @@ class IpvsLink:
     def __init__(self, daemon: SyncDaemon) -> None:
         self.daemon = daemon
         self._socket = SyncSocket(daemon)
-        self._peers = SyncPeers(int.from_bytes(os.urandom(8)), _now())
+        self._peers = SyncPeers(int.from_bytes(os.urandom(8)), time.monotonic())
         self._met: set[int] = set()
         """The peers that last got the connections; a restarted one has a new id."""
+        self._worked_at = -inf
+        self._informed_since = time.monotonic()
+        """This director may have missed the end of a connection without a packet since then."""
         self._closed = False
         self._cut_at = -inf
 
     @property
     def is_partial(self) -> bool:
         """Whether a peer may lack idle connections, because their listing took too long."""
-        return _now() < self._cut_at + IDLE_TIMEOUT
+        return time.monotonic() < self._cut_at + IDLE_TIMEOUT
 
     @property
     def works(self) -> bool | None:
         """Whether this director and a peer have each other's connections; ``None`` if unknown."""
-        return self._peers.are_in_step(_now())
+        return self._peers.are_in_step(time.monotonic())
 
     def exchange_beats(self, *, ready: bool) -> None:
         """Read the peers' beats, and send one; *ready* is whether the sync daemons run."""
         sync_id = self.daemon.sync_id
         beats = (decode_beat(sync_id, data) for data in self._socket.receive())
-        self._peers.on_beats(filter(None, beats), _now())
+        self._peers.on_beats(filter(None, beats), time.monotonic())
+        if self.works:
+            self._worked_at = time.monotonic()
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
             self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
 
-    async def fill_peers(self, spec: DirectorSpec, *, serving: bool, with_nat: bool) -> None:
-        """Send the connections to peers that lack them, unless this backup has only copies."""
+    async def fill_peers(
+        self, spec: DirectorSpec, *, serving: bool, nat_timeout: float = 0, split_since: float = inf
+    ) -> None:
+        """Send the connections to peers that lack them, unless this backup has only copies.
+
+        *nat_timeout* is IPVS's timeout for TCP, if only IPVS knows the connections through NAT.
+        Since *split_since*, this director has been master of the same part of the instances.
+
+        An outdated entry would revive a closed connection at the peer, which counts for its limits.
+        """
         if not (nodes := self._peers.unfilled()):
             return
+        began, was_cut_off = time.monotonic(), self._met.issuperset(nodes)
         if serving:
             # A peer that was only cut off may have served the same VIPs, and know better.
-            with_nat &= not self._met.issuperset(nodes)
-            began = _now()
+            nat_from = inf if was_cut_off or not nat_timeout else self._informed_since + nat_timeout
+            # The link still counts as working for a while after it has failed.
+            only_held = was_cut_off and split_since < self._worked_at - 2 * PEER_TIMEOUT
             listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
-            uncopied = _uncopied_connections(spec, listed, with_nat=with_nat)
+            uncopied = _uncopied_connections(spec, listed, nat_from=nat_from, only_held=only_held)
             found = await asyncio.to_thread(list, uncopied)
             if self._closed:
                 return
-            self._cut_at = began if _now() - began >= FILL_TIMEOUT else -inf
+            self._cut_at = began if time.monotonic() - began >= FILL_TIMEOUT else -inf
             messages = encode_connections(self.daemon.sync_id, found)
             await asyncio.to_thread(self._socket.send_slowly, messages)
+        elif was_cut_off:
+            self._informed_since = began
         self._met = set(nodes)
-        self._peers.on_filled(nodes, _now())
+        self._peers.on_filled(nodes, time.monotonic())
 
     def close(self) -> None:
         """Close the socket."""
@@ -88,18 +106,25 @@ class IpvsLink:
 
 def _uncopied_connections(
     spec: DirectorSpec,
-    listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey]],
+    listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey, int]],
     *,
-    with_nat: bool,
+    nat_from: float = inf,
+    only_held: bool = False,
 ) -> Iterator[OpenConnection]:
-    """Yield the *listed* connections through DR and TUN, and *with_nat* some through NAT."""
-    services = ServiceLookup(spec)
-    # The entries of the peer's VIPs may be outdated here, and would replace its own.
-    is_held = cache(is_own_address)
-    for connection in filter(None, starmap(services.connection, listed)):
-        if connection.forward not in TRANSLATING or (
-            with_nat and _can_be_sent(connection) and is_held(connection.virtual.address)
-        ):
+    """Yield the *listed* connections that conntrackd does not copy.
+
+    One through NAT must expire after *nat_from*, and this director must have its VIP. With
+    *only_held*, it must have that of DR and TUN too, except for a mark, which needs no address.
+    """
+    services, is_held = ServiceLookup(spec), cache(is_own_address)
+    for protocol, client, virtual, server, left in listed:
+        if (connection := services.connection(protocol, client, virtual, server)) is None:
+            continue
+        if connection.forward in TRANSLATING:
+            is_recent = time.monotonic() + left + 1 > nat_from  # the kernel rounds down
+            if is_recent and _can_be_sent(connection) and is_held(virtual.address):
+                yield connection
+        elif not only_held or connection.fwmark or is_held(virtual.address):
             yield connection
 
 
@@ -110,7 +135,3 @@ def _can_be_sent(connection: OpenConnection) -> bool:
     flow would never leave a server that enters the peer's IPVS later than its entry.
     """
     return not connection.fwmark and connection.protocol is not Protocol.UDP
-
-
-def _now() -> float:
-    return asyncio.get_running_loop().time()

@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Iterable, Iterator
 from itertools import chain
+from math import inf
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -49,6 +51,7 @@ class IpvsSync(Component):
         self._spec: SyncSpec | None = None
         self.role = SyncRole(master=False)
         """The state of VRRP; :meth:`after_table` applies it."""
+        self._seen_role, self._role_since = self.role, time.monotonic()
         self._sending = asyncio.Lock()
         self._own: set[SyncState] = set()
         self._index = 0
@@ -207,10 +210,17 @@ class IpvsSync(Component):
             self._link.exchange_beats(ready=not self.lacking)
 
     async def _fill_peers(self) -> None:
-        spec = self._director.spec
+        spec, role = self._director.spec, self.role
+        if role != self._seen_role:
+            self._seen_role, self._role_since = role, time.monotonic()
         if self._link is not None and spec.state_sync is not None:
-            serving = self.role.master or self.role.others or not spec.state_sync.by_vrrp
-            await self._link.fill_peers(spec, serving=serving, with_nat=self.carries_nat)
+            is_pair = spec.state_sync.by_vrrp
+            await self._link.fill_peers(
+                spec,
+                serving=role.master or role.others or not is_pair,
+                nat_timeout=self._director.client.timeouts().tcp if self.carries_nat else 0,
+                split_since=self._role_since if is_pair and not role.alone else inf,
+            )
 
     def _drop_link(self) -> None:
         if self._link is not None:
