@@ -34,6 +34,8 @@ LOOKUP_INTERVAL, LOOKUP_RATE = 5.0, 200
 """Shortest time in seconds between two rounds of lookups, and most lookups per second."""
 MAX_WATCHED: Final = 20_000
 """With more connections, the rounds would be too rare to see them in TIME_WAIT."""
+MISSED_REFRESHES: Final = 2.5
+"""After so many intervals without a refresh, a copy is of a connection whose end was missed."""
 PRECISION: Final = 2.0
 """Seconds by which two readings of the same expiry time may differ."""
 UNACKNOWLEDGED_TIMEOUT: Final = 300
@@ -105,7 +107,7 @@ class Renewals:
         self._passed_at = self._looked_at = -inf
         self._timeout = inf
         """IPVS's timeout at the last pass. The renewed entries keep it if a reload raises it."""
-        self._alone_since = inf
+        self._role_since, self._is_alone = -inf, False
         """Only a director that serves all connections sees their packets, and so their silence."""
 
     @property
@@ -120,7 +122,7 @@ class Renewals:
 
     def follow_role(self, now: float, *, has_left: bool, is_alone: bool) -> None:
         """Make a pass due; with *has_left*, the peer may now serve this director's connections."""
-        self._passed_at, self._alone_since = -inf, now if is_alone else inf
+        self._passed_at, self._role_since, self._is_alone = -inf, now, is_alone
         if has_left:
             self._adoptions = ADOPTING_PASSES
 
@@ -163,11 +165,14 @@ class Renewals:
         serves: bool,
         is_synced: bool,
         listed: Mapping[_Key, DestKey] | None = None,
+        refresh_interval: float = inf,
     ) -> Plan:
         """Make a pass. With *is_synced*, a sync daemon creates an entry for each copy.
 
-        *listed* has the real servers of IPVS's entries. Like a dump, it can miss one.
+        *listed* has the real servers of IPVS's entries. Like a dump, it can miss one. The peer
+        replaces the copies of its open connections once in each *refresh_interval*.
         """
+        max_silence = max(MISSED_REFRESHES * refresh_interval, timeout if serves else 0)
         plan, before, self._known = Plan(), self._known, {}
         self._passed_at, self._timeout = now, timeout
         if not self._watched:
@@ -191,8 +196,9 @@ class Renewals:
             # The failure of an earlier connection's server would end this connection. So a backup
             # lets such an entry expire, and gets the copy again.
             renews &= serves or known.connection.server == seen.connection.server
-            silence = now - max(known.changed_at, self._alone_since)
-            if seen.is_copy and seen.may_end and silence >= timeout:
+            silence = now - max(known.changed_at, self._role_since)
+            renews &= self._is_alone or silence < max_silence
+            if self._is_alone and seen.is_copy and seen.may_end and silence >= timeout:
                 plan.silent.append(seen.connection)
             elif renews and known.has_entry(now):
                 plan.renew.append(known.connection)

@@ -69,6 +69,17 @@ def test_a_connection_is_renewed_on_its_first_director_through_any_moves():
         assert director.look(OPEN, serves=serves) == Plan(renew=[OPEN])
 
 
+@pytest.mark.parametrize(
+    ("serves", "silent", "interval", "renewals"),
+    [(False, False, 40, 8), (False, True, 40, 1), (False, True, 500, 5), (True, True, 40, PASSES)],
+)
+def test_renewals_end_when_the_peer_no_longer_refreshes_a_copy(serves, silent, interval, renewals):
+    director = Director().leave()
+    facts = {"serves": serves, "silent": silent, "refresh_interval": interval}
+    plans = [director.look(OPEN, **facts) for _ in range(8)]
+    assert plans == [Plan(renew=[OPEN])] * renewals + [Plan()] * (8 - renewals)
+
+
 def test_a_copy_without_an_entry_gets_none():
     director = Director()
     assert [director.look(OPEN, serves=serves) for serves in (False, True, True)] == [Plan()] * 3

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Final, final
 
+from lvskeeper.core.fullnat.conntrackd import refresh_pause
 from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting, short_lived
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
@@ -20,6 +21,8 @@ from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup, has_ser
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.conntrack.conntrackd import shortest_timeout
+from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.kernel.ipvs.proc import has_connections, servers_of_entries
 from lvskeeper.typing_compat import override
 
@@ -126,7 +129,13 @@ class IpvsRenewal(Component):
                 _prolong(short_lived(found, lifetime, time.monotonic()), int(lifetime))
             listed = servers_of_entries(self._protocol) if found or not renewals.is_empty else None
             return renewals.plan(
-                found, lifetime, now, serves=serves, is_synced=is_synced, listed=listed
+                found,
+                lifetime,
+                now,
+                serves=serves,
+                is_synced=is_synced,
+                listed=listed,
+                refresh_interval=refresh_pause(entries(), shortest_timeout()),
             )
 
         made = await asyncio.to_thread(plan)
