@@ -183,7 +183,8 @@ class IpvsSync(Component):
             yield ProblemView(
                 "a move would cut the connections that only IPVS knows: the sync daemon follows an "
                 "instance of which this director is not master",
-                "Remove the instance from `lvs_sync_daemon`, so that it runs in both directions.",
+                "Give `lvs_sync_daemon` its present `id` and no instance, so that it runs in both "
+                "directions. net.ipv4.vs.backup_only must be 0 for that.",
                 keyword="state_sync",
             )
 
