@@ -103,6 +103,7 @@ class Renewals:
     def __init__(self) -> None:
         self._known: dict[_Key, _Known] = {}
         self._adoptions = ADOPTING_PASSES
+        self._has_served = False
         self._watched: list[_Known] = []
         self._passed_at = self._looked_at = -inf
         self._timeout = inf
@@ -124,7 +125,7 @@ class Renewals:
         """Make a pass due; with *has_left*, the peer may now serve this director's connections."""
         self._passed_at, self._role_since, self._is_alone = -inf, now, is_alone
         if has_left:
-            self._adoptions = ADOPTING_PASSES
+            self._adoptions, self._has_served = ADOPTING_PASSES, True
 
     def is_due(self, timeout: float, now: float) -> bool:
         """Return whether to make a pass; *timeout* is IPVS's for an open connection."""
@@ -188,7 +189,7 @@ class Renewals:
             if listed is None:
                 self._infer_entry(known, seen, is_new=not old, is_synced=is_synced)
                 renews = self._renews(is_copy=seen.is_copy, is_new=not old, serves=serves)
-            elif renews := key in listed and (seen.is_copy or (self.adopts and not serves)):
+            elif renews := key in listed and (seen.is_copy or self._renews_own(serves=serves)):
                 known.connection = seen.connection._replace(server=listed[key])
                 known.entry_until = now + timeout
             if known.has_entry(now) or (seen.is_copy and (serves or self.adopts)):
@@ -200,6 +201,7 @@ class Renewals:
             renews &= self._is_alone or silence < max_silence
             if self._is_alone and seen.is_copy and seen.may_end and silence >= timeout:
                 plan.silent.append(seen.connection)
+                known.has_ended = True
             elif renews and known.has_entry(now):
                 plan.renew.append(known.connection)
                 known.entry_until, known.is_renewed = now + timeout, True
@@ -229,9 +231,16 @@ class Renewals:
         if (self.adopts and may_be_own) or (is_synced and seen.is_copy):
             known.entry_until = self._passed_at + self._timeout
 
+    def _renews_own(self, *, serves: bool) -> bool:
+        """Return whether to renew a connection that the peer's copy has yet to replace.
+
+        A connection from before the daemon's start may have ended at the peer.
+        """
+        return self.adopts and self._has_served and not serves
+
     def _renews(self, *, is_copy: bool, is_new: bool, serves: bool) -> bool:
         if not is_copy:
-            return self.adopts and not serves  # until the peer's copy has replaced it
+            return self._renews_own(serves=serves)
         # A new copy has a fresh entry, or one of an earlier connection that a message would
         # replace. Only a director that does not serve gets a deleted copy back.
         return self.adopts or not (is_new and serves)

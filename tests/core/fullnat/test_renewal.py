@@ -223,3 +223,17 @@ def test_only_an_open_copy_from_the_middle_of_a_transfer_is_short_lived():
     assert short_lived([busy, *others], TIMEOUT, 1000) == [OPEN]
     assert short_lived([busy._replace(may_end=False)], TIMEOUT, 1000) == [OPEN]
     assert short_lived([busy], 60, 1000) == []
+
+
+@pytest.mark.parametrize("listed", [None, {(CLIENT, SERVICE): SERVER}])
+def test_after_a_start_only_the_connections_that_the_peer_has_sent_are_renewed(listed):
+    director = Director()
+    director.renewals = Renewals()
+    plans = [director.look(OPEN, serves=False, copy=copy, listed=listed) for copy in (False, True)]
+    assert plans == [Plan(), Plan(renew=[OPEN])]
+
+
+def test_the_entry_of_a_silent_copy_ends_with_it():
+    director = Director().leave().change(alone=True)
+    *_, last = (director.look(OPEN, serves=True, silent=True) for _ in range(PASSES + 1))
+    assert last.silent == director.ask(None) == [OPEN]
