@@ -59,6 +59,7 @@ from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.lost_copies import LostCopies
 from lvskeeper.daemon.director.sync.orphaned_flows import OrphanedFlows
+from lvskeeper.daemon.director.sync.stale_copies import StaleCopies
 from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
@@ -187,6 +188,7 @@ class Reconciler:
             self._hold_hooks,
             self._stuck_handshakes,
             LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync),
+            StaleCopies(self, self._ipvs_sync, self.state_sync),
             OrphanedFlows(self, lambda: self._ipvs_sync.role),
             ReusedPorts(self, self.nft_ruleset),
             Firewalls(self, self.nft_ruleset, self._track_connections),
@@ -482,7 +484,9 @@ class Reconciler:
         self._hold_hooks.follow_role(role)
         for renewal in self._renewals:
             renewal.follow_role(role)
-        self.state_sync.follow_role(active=role.master, others=role.others, alone=role.alone)
+        self.state_sync.follow_role(
+            active=role.master, others=role.others, alone=role.alone, standby=role.standby
+        )
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 

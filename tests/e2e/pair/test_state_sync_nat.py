@@ -84,6 +84,50 @@ def test_with_a_sync_daemon_they_stay_in_ipvs_and_reach_a_late_peer(tmp_path, de
             move_there_and_back(site, clients)
 
 
+def refresh_often(site: SyncedPair) -> None:
+    for number in (1, 2):
+        site.run(number, "sysctl", "net.netfilter.nf_conntrack_udp_timeout_stream=45")
+
+
+def test_a_backup_deletes_the_copies_whose_end_it_has_missed(tmp_path) -> None:
+    def in_ipvs():
+        return site.run(first, "ipvsadm", "-Lnc").count("ESTABLISHED")
+
+    with SyncedPair(tmp_path) as site:
+        refresh_often(site)
+        start(site, 0, without="lvs_sync_daemon .*")
+        first = site.active
+        # The peer would still send the ends of connections that it has in TIME_WAIT.
+        site.run(3 - first, "sysctl", "net.netfilter.nf_conntrack_tcp_timeout_time_wait=1")
+        with site.open_connections(["idle"], 3) as clients:
+            with site.open_connections(["idle"], 5):
+                site.move()
+                wait_until_ready(site)
+                site.stop(first)
+            site.pair.daemons[3 - first].wait_for("state_sync_peer_lost", timeout=TIMEOUT)
+            site.pair.restart_director(first)
+            assert in_ipvs() == 8
+            wait_until(lambda: site.tracked(first) == in_ipvs() == 3, "only 3 remain", 120)
+            site.move()
+            assert clients.survivors() == {"idle": 3}
+
+
+def test_no_copy_is_stale_while_both_directors_have_a_fault(tmp_path) -> None:
+    with SyncedPair(tmp_path) as site:
+        refresh_often(site)
+        start(site, 0, without="lvs_sync_daemon .*")
+        with site.open_connections(["idle"], 3) as clients:
+            second = site.move()
+            wait_until_ready(site)
+            site.leave(3 - second)
+            site.leave(second)
+            with pytest.raises(TimeoutError):
+                wait_until(lambda: not site.tracked(second), "the copies are gone", 60)
+            site.leave(second, stay=True)
+            site.served_by(second)
+            assert clients.survivors() == {"idle": 3}
+
+
 def test_a_director_that_serves_without_sending_has_a_problem(tmp_path) -> None:
     def has_problem(number):
         snapshot = Client(site.pair.daemons[number].run_dir).snapshot()

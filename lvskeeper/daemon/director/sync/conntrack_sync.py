@@ -97,7 +97,9 @@ class ConntrackSync(Component):
         self._active: bool | None = None
         self._others = False
         """Whether this director is master of other instances than the followed one."""
-        self._is_alone = self._role_changed = False
+        self._is_alone = self._is_standby = self._role_changed = False
+        self.up_to_date_since: float | None = None
+        """Since when this backup has received all that a master sends."""
         self._role_since = -inf
         self._new_role = asyncio.Event()
         self._sentinel = Sentinel()
@@ -234,13 +236,18 @@ class ConntrackSync(Component):
         own = 0 if self._active is False else self._figures.own
         return max(min(entries() - own - self._sentinel.placed, self._received), 0)
 
-    def follow_role(self, *, active: bool, others: bool = False, alone: bool = False) -> None:
+    def follow_role(
+        self, *, active: bool, others: bool = False, alone: bool = False, standby: bool = False
+    ) -> None:
         """Process whether this director is master of the followed instance, of *others*, or of all.
 
         After a take-over, the connections from the peer become this director's own, so that a
         restarted peer receives them. A director that stops being master must stop sending at once.
+        With *standby*, the followed instance has another master.
         """
-        self._is_alone = alone
+        self._is_alone, self._is_standby = alone, standby and not others
+        if not self._is_standby:
+            self.up_to_date_since = None
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
             self._young.resume()
@@ -313,6 +320,7 @@ class ConntrackSync(Component):
                 self._must_switch, wanted = False, self._wanted
                 await self._process.switch_to(wanted)
                 self._spec, self._watch, self._outlook = wanted, PeerWatch(), Outlook()
+                self.up_to_date_since = None
                 self._sentinel.remove()
             if self._spec is None:
                 return
@@ -361,6 +369,9 @@ class ConntrackSync(Component):
         has_changed = self._outlook.on_poll(facts, now)
         if not self._outlook.is_filled:
             self._ready_at = now + READY_DELAY
+        # The peer of an external conntrackd may not be lvskeeper, and may send only a part.
+        follows = self._is_standby and spec.tracks and not spec.external and self._risks(spec) == ()
+        self.up_to_date_since = (self.up_to_date_since or now) if follows else None
         if not has_changed:
             return
         if self._outlook.risks:

@@ -11,13 +11,21 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Final, final
 
+from msgspec.structs import replace
+
 from lvskeeper.core.fullnat.conntrackd import refresh_pause
 from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting, short_lived
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
-from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup, has_server
+from lvskeeper.daemon.director.sync.tracked_connections import (
+    forget,
+    prolong,
+    sightings,
+    still_unused,
+)
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -53,6 +61,7 @@ class IpvsRenewal(Component):
 
     def follow_role(self, role: SyncRole) -> None:
         """Note the state of VRRP; there is no pass before the first."""
+        role = replace(role, standby=False)  # it does not change who serves
         old = self._role or role
         self._has_changed |= self._role is None or old != role
         self._has_left |= role.has_lost(old)
@@ -110,7 +119,7 @@ class IpvsRenewal(Component):
                 return self._renewals.take_dropped(conntrack.has_ended, now)
 
         if dropped := await asyncio.to_thread(find):
-            await self._sync.send_to_own_kernel((), _still_unused(dropped))
+            await self._sync.send_to_own_kernel((), still_unused(dropped))
 
     async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
         renewals, serves, is_synced = self._renewals, self._serves, self._sync.brings_entries()
@@ -122,11 +131,11 @@ class IpvsRenewal(Component):
             is_idle = not has_connections() if renewals.adopts else renewals.is_empty and not serves
             found: Iterable[Sighting] = ()
             if is_synced or not is_idle:
-                found = _sightings(spec, self._protocol, only_copies=serves and not renewals.adopts)
+                found = sightings(spec, self._protocol, only_copies=serves and not renewals.adopts)
             # A failed dump must not leave half a pass.
             found = list(takewhile(lambda _: not self._closed.is_set(), found))
             if delays and serves and self._is_first_pass:
-                _prolong(short_lived(found, lifetime, time.monotonic()), int(lifetime))
+                prolong(short_lived(found, lifetime, time.monotonic()), int(lifetime))
             listed = servers_of_entries(self._protocol) if found or not renewals.is_empty else None
             return renewals.plan(
                 found,
@@ -143,7 +152,7 @@ class IpvsRenewal(Component):
         if self._closed.is_set():
             return
         if made.silent and not self._has_changed:
-            await asyncio.to_thread(_end, made.silent)
+            await asyncio.to_thread(forget, made.silent)
         renewed = made.renew
         if renewed and self._protocol is Protocol.UDP:
             renewed = self._with_server(spec, renewed)
@@ -162,34 +171,3 @@ class IpvsRenewal(Component):
     @property
     def _serves(self) -> bool:
         return self._role is not None and (self._role.master or self._role.others)
-
-
-def _sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> Iterator[Sighting]:
-    services = ServiceLookup(spec)
-    with contextlib.closing(ConntrackClient()) as conntrack:
-        for entry in conntrack.translated(protocol, only_copies=only_copies):
-            connection = services.connection(protocol, *entry.ends)
-            if connection is not None and connection.forward in TRANSLATING:
-                expires_at = time.monotonic() + entry.timeout
-                may_end = services.names_port(connection)
-                yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at, may_end)
-
-
-def _still_unused(connections: Iterable[OpenConnection]) -> Iterator[OpenConnection]:
-    """Skip the ports that a client has used again, because its connection shares the entry."""
-    with contextlib.closing(ConntrackClient()) as conntrack:
-        for connection in connections:
-            if conntrack.has_ended(connection.client, connection.virtual) is None:
-                yield connection
-
-
-def _prolong(connections: Iterable[OpenConnection], seconds: int) -> None:
-    with contextlib.closing(ConntrackClient()) as conntrack:
-        for connection in connections:
-            conntrack.prolong(connection.protocol, connection.client, connection.virtual, seconds)
-
-
-def _end(connections: Iterable[OpenConnection]) -> None:
-    with contextlib.closing(ConntrackClient()) as conntrack:
-        for connection in connections:
-            conntrack.forget_one(connection.protocol, connection.client, connection.virtual)

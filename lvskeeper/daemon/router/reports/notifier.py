@@ -124,7 +124,8 @@ class VrrpNotifier:
             self._masters.discard(name)
         count, leads = len(self._masters), followed in self._masters
         is_alone = count >= len(self._spec.instances)
-        role = SyncRole(leads, others=count > leads, alone=is_alone, masters=count)
+        standby = state is State.BACKUP if name == followed else self._role.standby
+        role = SyncRole(leads, others=count > leads, alone=is_alone, masters=count, standby=standby)
         if followed and (name == followed or role != self._role):
             self._role = role
             self._send(role)

@@ -1,0 +1,46 @@
+"""Reads and changes the conntrack entries of the virtual servers. Each function blocks."""
+
+import contextlib
+import time
+from collections.abc import Iterable, Iterator
+
+from lvskeeper.core.fullnat.renewal import Sighting
+from lvskeeper.core.ipvs.sync_messages import OpenConnection
+from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
+from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.kernel.conntrack.client import ConntrackClient
+
+
+def sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> Iterator[Sighting]:
+    """Yield the connections through the services with NAT or FULLNAT. It walks the whole table."""
+    services = ServiceLookup(spec)
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for entry in conntrack.translated(protocol, only_copies=only_copies):
+            connection = services.connection(protocol, *entry.ends)
+            if connection is not None and connection.forward in TRANSLATING:
+                expires_at = time.monotonic() + entry.timeout
+                may_end = services.names_port(connection)
+                yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at, may_end)
+
+
+def still_unused(connections: Iterable[OpenConnection]) -> Iterator[OpenConnection]:
+    """Skip the ports that a client has used again, because its connection shares the entry."""
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for connection in connections:
+            if conntrack.has_ended(connection.client, connection.virtual) is None:
+                yield connection
+
+
+def prolong(connections: Iterable[OpenConnection], seconds: int) -> None:
+    """Let the entries last for *seconds*, or until their next packet."""
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for connection in connections:
+            conntrack.prolong(connection.protocol, connection.client, connection.virtual, seconds)
+
+
+def forget(connections: Iterable[OpenConnection]) -> None:
+    """Delete the entries."""
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for connection in connections:
+            conntrack.forget_one(connection.protocol, connection.client, connection.virtual)
