@@ -143,6 +143,8 @@ def many_open(slowness: float) -> None:
         # Without events, conntrackd does not learn of them. Its refreshes would fill this slow VM.
         for number, space in enumerate(site.pair.lab.directors, 1):
             site.run(number, "sysctl", "-w", "net.netfilter.nf_conntrack_events=0")
+            # The backup then expects no refresh during the run, and takes no copy for stale.
+            site.run(number, "sysctl", "-w", "net.netfilter.nf_conntrack_udp_timeout_stream=3600")
             inside(space.name, lambda: add_copies(clients, service, server))
             inside(space.name, lambda: add_ipvs_entries(clients, service, server))
             if active_in_ipvs(site, number) < MANY:
