@@ -15,7 +15,7 @@ expires by itself.
 IPVS lists only a small table in time. For a large one, the roles show which entries it may have.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from math import inf
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -23,6 +23,7 @@ from msgspec import Struct, field
 
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import DestKey, Protocol
+from lvskeeper.units import Address
 
 PASSES: Final = 3
 """Passes within one timeout of IPVS, because the kernel may drop a message."""
@@ -109,12 +110,17 @@ class Renewals:
         self._timeout = inf
         """IPVS's timeout at the last pass. The renewed entries keep it if a reload raises it."""
         self._role_since, self._is_alone = -inf, False
-        """Only a director that serves all connections sees their packets, and so their silence."""
+        """Only the director that serves a connection sees its packets, and so its silence."""
 
     @property
     def adopts(self) -> bool:
         """Whether every connection of the next pass may have an entry in IPVS."""
         return self._adoptions > 0
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether IPVS may have entries that an earlier process has renewed."""
+        return self.adopts and not self._has_served
 
     @property
     def is_empty(self) -> bool:
@@ -133,6 +139,18 @@ class Renewals:
         return now - self._passed_at >= (
             min(interval, ADOPTION_INTERVAL) if self.adopts else interval
         )
+
+    def adopt_ended(
+        self, sightings: Iterable[Sighting], left: Mapping[_Key, float], now: float
+    ) -> None:
+        """Watch the ended copies whose entries IPVS has as open, with so many seconds *left*."""
+        for seen in sightings:
+            key = seen.connection.client, seen.connection.virtual
+            if seen.is_copy and seen.has_ended and key in left:
+                until = now + left[key]
+                self._known[key] = _Known(
+                    seen.connection, seen.expires_at, now, until, is_renewed=True
+                )
 
     def is_lookup_due(self, now: float) -> bool:
         """Return whether to call :meth:`take_dropped`."""
@@ -167,11 +185,13 @@ class Renewals:
         is_synced: bool,
         listed: Mapping[_Key, DestKey] | None = None,
         refresh_interval: float = inf,
+        held: Container[Address] = (),
     ) -> Plan:
         """Make a pass. With *is_synced*, a sync daemon creates an entry for each copy.
 
         *listed* has the real servers of IPVS's entries. Like a dump, it can miss one. The peer
-        replaces the copies of its open connections once in each *refresh_interval*.
+        replaces the copies of its open connections once in each *refresh_interval*. A master of
+        some instances sees all packets to the *held* addresses.
         """
         max_silence = max(MISSED_REFRESHES * refresh_interval, timeout if serves else 0)
         plan, before, self._known = Plan(), self._known, {}
@@ -199,7 +219,8 @@ class Renewals:
             renews &= serves or known.connection.server == seen.connection.server
             silence = now - max(known.changed_at, self._role_since)
             renews &= self._is_alone or silence < max_silence
-            if self._is_alone and seen.is_copy and seen.may_end and silence >= timeout:
+            is_served = self._is_alone or seen.connection.virtual.address in held
+            if is_served and seen.is_copy and seen.may_end and silence >= timeout:
                 plan.silent.append(seen.connection)
                 known.has_ended = True
             elif renews and known.has_entry(now):

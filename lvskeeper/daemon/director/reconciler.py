@@ -59,6 +59,7 @@ from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.lost_copies import LostCopies
 from lvskeeper.daemon.director.sync.orphaned_flows import OrphanedFlows
+from lvskeeper.daemon.director.sync.own_connections import OwnConnections
 from lvskeeper.daemon.director.sync.stale_copies import StaleCopies
 from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
@@ -188,6 +189,7 @@ class Reconciler:
             self._hold_hooks,
             self._stuck_handshakes,
             LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync),
+            OwnConnections(self, lambda: self._ipvs_sync.role, self.state_sync),
             StaleCopies(self, self._ipvs_sync, self.state_sync),
             OrphanedFlows(self, lambda: self._ipvs_sync.role),
             ReusedPorts(self, self.nft_ruleset),
@@ -484,9 +486,7 @@ class Reconciler:
         self._hold_hooks.follow_role(role)
         for renewal in self._renewals:
             renewal.follow_role(role)
-        self.state_sync.follow_role(
-            active=role.master, others=role.others, alone=role.alone, standby=role.standby
-        )
+        self.state_sync.follow_role(role)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 

@@ -427,6 +427,12 @@ def _needs_translation(
     return not services.isdisjoint(keys)
 
 
+def destinations_of(found: Mapping[int, bytes], family: Family) -> tuple[Address, Address]:
+    """Return the destination addresses of an entry's original packets and of their replies."""
+    original, reply = (ends_of(found[kind], family)[1] for kind in (TUPLE_ORIGINAL, TUPLE_REPLY))
+    return original.address, reply.address
+
+
 def ends_of(data: bytes, family: Family) -> tuple[DestKey, DestKey, int]:
     """Return source and destination of a tuple, and the number of its protocol."""
     parts = attributes(data, 0, len(data))

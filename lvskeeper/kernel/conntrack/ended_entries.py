@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias
 
 from lvskeeper.core.fullnat.copy_delay import is_uncopied
+from lvskeeper.core.fullnat.ownership import Split
 from lvskeeper.core.ipvs.types import Family, Protocol
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -29,10 +30,11 @@ _ANSWERED: Final = ct.SEEN_REPLY | ct.SOURCE_NAT
 _ANSWERED_MASK: Final = _ANSWERED | ct.ASSURED | ct.DESTINATION_NAT
 
 
-def mark_ended(conntrack: ConntrackClient) -> Iterator[None]:
+def mark_ended(conntrack: ConntrackClient, split: Split | None = None) -> Iterator[None]:
     """Let a new SYN replace each ended TCP connection with destination NAT.
 
-    The kernel allows that only if it has seen which side closed the connection.
+    The kernel allows that only if it has seen which side closed the connection. The peer's part of
+    a *split* stays as it is, because conntrackd owns each entry that changes.
     """
     flags = attribute(ct.TCP_FLAGS_ORIGINAL, bytes((_CLOSE_INIT, _CLOSE_INIT)))  # flags and mask
     change = attribute(ct.PROTOCOL_INFO | NESTED, attribute(ct.INFO_TCP | NESTED, flags))
@@ -40,7 +42,12 @@ def mark_ended(conntrack: ConntrackClient) -> Iterator[None]:
     def mark(identity: bytes, family: Family) -> None:
         conntrack.change(ct.CT_NEW, identity + change, family)
 
-    return _walk(conntrack, ct.WITH_DESTINATION_NAT, _has_ended_unseen, mark)
+    def is_wanted(found: _Attributes, family: Family) -> bool:
+        return _has_ended_unseen(found) and (
+            split is None or split.serves(*ct.destinations_of(found, family)) is not False
+        )
+
+    return _walk(conntrack, ct.WITH_DESTINATION_NAT, is_wanted, mark)
 
 
 def replace_stuck(conntrack: ConntrackClient, seconds: int) -> Iterator[None]:
@@ -86,7 +93,7 @@ def _walk(
         ct.refuse("connections", error)
 
 
-def _has_ended_unseen(found: _Attributes, _family: Family) -> bool:
+def _has_ended_unseen(found: _Attributes) -> bool:
     info = ct.tcp_info(found)
     has_ended = info.get(ct.TCP_STATE) in ct.TCP_ENDED
     return has_ended and not info[ct.TCP_FLAGS_ORIGINAL][0] & _CLOSE_INIT

@@ -1,7 +1,9 @@
 """Reads and changes the labels of conntrack entries; the kernel reports a changed entry whole."""
 
 import errno
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from struct import Struct, calcsize
 from typing import Final, NamedTuple, Self, final
 
@@ -15,6 +17,8 @@ from lvskeeper.netlink import ATTRIBUTE, NLM_F_ACK, NLM_F_DUMP, CodecError, attr
 
 MAX_BATCH: Final = 100
 """Entries of one :meth:`Labels.change`; the socket must have room for as many errors."""
+BATCH_INTERVAL: Final = 0.004
+"""Seconds that conntrackd needs to send a batch; its socket overflows if more come for long."""
 
 _LABELS, _LABELS_MASK = 22, 23
 _BITS, _WORD = 128, 8 * calcsize("L")
@@ -97,6 +101,14 @@ class Labels:
                         yield LabelledEntry(Family(data[start + FIRST - 4]), found)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             ct.refuse("connections", error)
+
+
+def paced(entries: Iterable[LabelledEntry]) -> Iterator[list[LabelledEntry]]:
+    """Yield batches no faster than conntrackd sends their reports. It blocks."""
+    rest = iter(entries)
+    while batch := list(islice(rest, MAX_BATCH)):
+        yield batch
+        time.sleep(BATCH_INTERVAL)
 
 
 def _packed(labels: int) -> bytes:

@@ -127,9 +127,14 @@ def ways_out(destinations: Iterable[Address]) -> dict[Address, int]:
         return {address: client.way_out(address) for address in destinations}
 
 
+def own_addresses(addresses: Iterable[Address]) -> frozenset[Address]:
+    """Return the *addresses* that this machine has. Raises :class:`OperatorError`."""
+    return frozenset(address for address, way in ways_out(addresses).items() if way == LOOPBACK)
+
+
 def is_own_address(address: Address) -> bool:
     """Return whether this machine has *address*. Raises :class:`OperatorError`."""
-    return ways_out({address})[address] == LOOPBACK
+    return bool(own_addresses({address}))
 
 
 @final

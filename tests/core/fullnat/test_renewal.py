@@ -237,3 +237,19 @@ def test_the_entry_of_a_silent_copy_ends_with_it():
     director = Director().leave().change(alone=True)
     *_, last = (director.look(OPEN, serves=True, silent=True) for _ in range(PASSES + 1))
     assert last.silent == director.ask(None) == [OPEN]
+
+
+@pytest.mark.parametrize(("held", "silent"), [(SERVICE, [OPEN]), (OTHER, [])])
+def test_a_master_of_some_instances_ends_the_silent_copies_of_its_addresses(held, silent):
+    director, facts = Director(), {"serves": True, "silent": True, "held": {held.address}}
+    plans = [director.look(OPEN, **facts) for _ in range(PASSES + 1)]
+    assert plans == [*[Plan()] * PASSES, Plan(silent=silent)]
+
+
+@pytest.mark.parametrize(("left", "ended"), [({(CLIENT, SERVICE): TIMEOUT}, [OPEN]), ({}, [])])
+def test_an_open_entry_whose_connection_closed_during_a_restart_ends(left, ended):
+    director = Director()
+    closed = Sighting(OPEN, is_copy=True, has_ended=True, expires_at=0)
+    director.renewals.adopt_ended([closed], left, director.now)
+    assert director.look(OPEN, serves=False, ended=True) == Plan()
+    assert director.ask(None) == ended

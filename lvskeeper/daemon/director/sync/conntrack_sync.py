@@ -19,7 +19,8 @@ from lvskeeper.core.fullnat.conntrackd import (
     PeerWatch,
     refresh_pause,
 )
-from lvskeeper.core.fullnat.hiding import Hiding
+from lvskeeper.core.fullnat.hiding import OVERRUN_REPORT_DELAY, Hiding
+from lvskeeper.core.fullnat.ownership import Split
 from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -36,6 +37,7 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.leftover_entries import LeftoverEntries
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
+from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.conntrack import conntrackd as kernel
@@ -98,6 +100,9 @@ class ConntrackSync(Component):
         self._others = False
         """Whether this director is master of other instances than the followed one."""
         self._is_alone = self._is_standby = self._role_changed = False
+        self._masters = 0
+        self.reassigned_at = -inf
+        """When an instance last moved, or conntrackd lists the table; it may lie ahead."""
         self.up_to_date_since: float | None = None
         """Since when this backup has received all that a master sends."""
         self._role_since = -inf
@@ -128,6 +133,11 @@ class ConntrackSync(Component):
         if self._spec is None or not self._running:
             return False
         return ExchangeRole.BACKUP not in {self._process.part, self._part(self._spec)}
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether the peer is there, and has confirmed all but the latest messages."""
+        return bool(self._watch.there) and self._figures.unconfirmed <= BACKLOG
 
     @property
     def is_backup(self) -> bool:
@@ -236,16 +246,18 @@ class ConntrackSync(Component):
         own = 0 if self._active is False else self._figures.own
         return max(min(entries() - own - self._sentinel.placed, self._received), 0)
 
-    def follow_role(
-        self, *, active: bool, others: bool = False, alone: bool = False, standby: bool = False
-    ) -> None:
-        """Process whether this director is master of the followed instance, of *others*, or of all.
+    def follow_role(self, role: SyncRole) -> None:
+        """Process whether this director is master of the followed instance, of others, or of all.
 
         After a take-over, the connections from the peer become this director's own, so that a
         restarted peer receives them. A director that stops being master must stop sending at once.
-        With *standby*, the followed instance has another master.
         """
-        self._is_alone, self._is_standby = alone, standby and not others
+        active, others = role.master, role.others
+        self._role_changed |= role.alone and not self._is_alone
+        if (role.masters, role.alone) != (self._masters, self._is_alone):
+            self._note_reassignment()
+        self._is_alone, self._is_standby = role.alone, role.standby and not others
+        self._masters = role.masters
         if not self._is_standby:
             self.up_to_date_since = None
         if active and self._active is False and self._spec is not None:
@@ -258,6 +270,11 @@ class ConntrackSync(Component):
             self._active, self._others = active, others
             self._leftovers.follow_role(is_backup=not (active or others))
             self._new_role.set()
+            self._free_ports()
+
+    def _note_reassignment(self, delay: float = 0) -> None:
+        self.reassigned_at = asyncio.get_running_loop().time() + delay
+        if self._ended.follow_split(None):
             self._free_ports()
 
     def _part(self, spec: StateSyncSpec) -> ExchangeRole:
@@ -349,6 +366,21 @@ class ConntrackSync(Component):
             if self._running and not self._is_alone:
                 with contextlib.suppress(OperatorError, OSError):
                     await self._process.control.query(Request.PULL_FROM_PEER)
+
+    async def forget_own(self, split: Split, since: float) -> None:
+        """Empty conntrackd's cache for a *split*, if :attr:`reassigned_at` is still *since*."""
+        async with self._polling:
+            if self._running and self.reassigned_at == since:
+                self._ended.follow_split(split)
+                self._free_ports()
+                await self._process.control.query(Request.FLUSH_OWN)
+
+    async def replace_copies(self, since: float) -> None:
+        """Send conntrackd's cache, if :attr:`reassigned_at` is still *since*."""
+        async with self._polling:
+            if self._running and self.reassigned_at == since:
+                self._outlook.on_refresh(entries(), asyncio.get_running_loop().time())
+                await self._process.control.query(Request.SEND_BULK)
 
     def note_deleted_copies(self) -> None:
         """Note that copies are missing here, and that it is too early for another :meth:`pull`."""
@@ -466,6 +498,7 @@ class ConntrackSync(Component):
                     await control.query(Request.RESYNC)
                 self._hiding.on_listing()
         self._registered = self._received
+        self._note_reassignment()
         await self._send_own()
 
     async def _follow_hiding(self, now: float) -> None:
@@ -503,6 +536,8 @@ class ConntrackSync(Component):
         self._receiving = arrived > BACKLOG
         if figures.overruns > before.overruns:
             self._hiding.on_overrun(now)
+            if self._process.part is ExchangeRole.MASTER:
+                self._note_reassignment(OVERRUN_REPORT_DELAY)
         was_silent = self._watch.there is False
         news = self._watch.on_figures(figures, now)
         if news is True:

@@ -9,8 +9,10 @@ import asyncio
 import contextlib
 import threading
 from collections.abc import Callable, Iterator
+from itertools import takewhile
 from typing import Final, final
 
+from lvskeeper.core.fullnat.ownership import Split
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.ended_entries import mark_ended
 
@@ -24,12 +26,23 @@ class EndedConnections:
 
     def __init__(self) -> None:
         self.due: Final = asyncio.Event()
+        self._split: Split | None = None
+
+    def follow_split(self, split: Split | None) -> bool:
+        """Leave out the peer's part of *split* from now on; return whether that is a change."""
+        before, self._split = self._split, split
+        return before is not split
 
     async def free_ports(self) -> None:
         """Mark ended connections in conntrack; after an :class:`OperatorError` it stays due."""
         self.due.clear()
+        split = self._split
+
+        def steps(conntrack: ConntrackClient) -> Iterator[None]:
+            return takewhile(lambda _: self._split is split, mark_ended(conntrack, split))
+
         try:
-            await walk_in_thread(mark_ended)
+            await walk_in_thread(steps)
         except BaseException:
             self.due.set()
             raise

@@ -16,13 +16,14 @@ from msgspec.structs import replace
 from lvskeeper.core.fullnat.conntrackd import refresh_pause
 from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting, short_lived
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
-from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup, has_server
 from lvskeeper.daemon.director.sync.tracked_connections import (
     forget,
     prolong,
+    read_split,
     sightings,
     still_unused,
 )
@@ -31,7 +32,12 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import shortest_timeout
 from lvskeeper.kernel.conntrack.table_size import entries
-from lvskeeper.kernel.ipvs.proc import has_connections, servers_of_entries
+from lvskeeper.kernel.ipvs.proc import (
+    LISTING_TIMEOUT,
+    has_connections,
+    open_connections,
+    servers_of_entries,
+)
 from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 1.0
@@ -136,6 +142,8 @@ class IpvsRenewal(Component):
             found = list(takewhile(lambda _: not self._closed.is_set(), found))
             if delays and serves and self._is_first_pass:
                 prolong(short_lived(found, lifetime, time.monotonic()), int(lifetime))
+            if found and renewals.is_starting and self._protocol is Protocol.TCP:
+                renewals.adopt_ended(found, _seconds_left(), now)
             listed = servers_of_entries(self._protocol) if found or not renewals.is_empty else None
             return renewals.plan(
                 found,
@@ -145,6 +153,7 @@ class IpvsRenewal(Component):
                 is_synced=is_synced,
                 listed=listed,
                 refresh_interval=refresh_pause(entries(), shortest_timeout()),
+                held=read_split(spec).here if found and serves else (),
             )
 
         made = await asyncio.to_thread(plan)
@@ -171,3 +180,11 @@ class IpvsRenewal(Component):
     @property
     def _serves(self) -> bool:
         return self._role is not None and (self._role.master or self._role.others)
+
+
+def _seconds_left() -> dict[tuple[DestKey, DestKey], int]:
+    return {
+        (client, virtual): left
+        for protocol, client, virtual, _, left in open_connections(LISTING_TIMEOUT)
+        if protocol is Protocol.TCP
+    }

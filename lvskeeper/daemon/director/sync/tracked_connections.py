@@ -4,12 +4,20 @@ import contextlib
 import time
 from collections.abc import Iterable, Iterator
 
+from lvskeeper.core.fullnat.ownership import Split
 from lvskeeper.core.fullnat.renewal import Sighting
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.netlink.rtnetlink import own_addresses
+
+
+def read_split(spec: DirectorSpec) -> Split:
+    """Return which virtual addresses of VRRP this machine has."""
+    here = own_addresses(spec.moving)
+    return Split(here, frozenset(spec.moving) - here)
 
 
 def sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> Iterator[Sighting]:

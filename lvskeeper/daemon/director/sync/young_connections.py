@@ -8,7 +8,7 @@ import contextlib
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from itertools import islice, takewhile
+from itertools import takewhile
 from math import inf
 from struct import unpack
 from typing import Final, final
@@ -24,7 +24,7 @@ from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack import client as ct
-from lvskeeper.kernel.conntrack.labels import MAX_BATCH, LabelledEntry, Labels
+from lvskeeper.kernel.conntrack.labels import LabelledEntry, Labels, paced
 from lvskeeper.kernel.conntrack.listeners import count_listeners
 from lvskeeper.kernel.network.forged_segments import signal_table
 from lvskeeper.kernel.nft.client import table_handle
@@ -42,8 +42,6 @@ MOVE_TIMEOUT: Final = 10.0
 """Seconds for which new connections are copied at once, when a move is announced."""
 MAX_LAST_SWEEPS: Final = 5
 """Before a move, sweeps are repeated until one finds nothing, because a reading can miss some."""
-BATCH_INTERVAL: Final = 0.004
-"""Seconds that conntrackd needs to send a batch; its socket overflows if more come for long."""
 SEARCH_INTERVAL: Final = 1.0
 """Least seconds between two searches of the whole table."""
 
@@ -298,12 +296,11 @@ def _copy(entries: Iterable[LabelledEntry], *, are_young: bool = False) -> None:
     def waits(entry: LabelledEntry) -> bool:
         return are_young or copy_delay.is_uncopied(entry.labels)
 
-    rest, copied = iter(entries), 1 << copy_delay.COPIED
+    copied = 1 << copy_delay.COPIED
     with contextlib.closing(Labels()) as labels:
-        while batch := list(islice(rest, MAX_BATCH)):
+        for batch in paced(entries):
             labels.change(list(filter(waits, batch)), copied, copied | 1 << copy_delay.SETTLED)
             labels.report([entry for entry in batch if not waits(entry)])
-            time.sleep(BATCH_INTERVAL)
 
 
 def _flow(key: bytes) -> Flow:

@@ -44,6 +44,7 @@ from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
+from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -201,8 +202,8 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
 
     async def work() -> None:
         async with serving(pair) as servers, both(pair) as sides:
-            sides["a"].keeper.follow_role(active=True)
-            sides["b"].keeper.follow_role(active=False)
+            sides["a"].keeper.follow_role(SyncRole(master=True))
+            sides["b"].keeper.follow_role(SyncRole(master=False))
             flows: list[Flow | Datagrams] = [Datagrams(pair) for _ in range(EACH)]
             flows += [
                 Flow(pair, servers, port, number, vip)
@@ -224,7 +225,7 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             pair.cut("a")
             pair.serve_by("b")
             with pair.inside("b"):
-                sides["b"].keeper.follow_role(active=True)
+                sides["b"].keeper.follow_role(SyncRole(master=True))
             (took_over,) = sides["b"].reported(events.StateSyncTookOver)
             assert (took_over.own, took_over.hold, took_over.doubts) == (0, "3.0 s", "")
             # The connections of the sync link count too.
@@ -234,7 +235,7 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             await until(lambda: "state_sync_peer_lost" in sides["b"].names)
             pair.replace("a")
             sides["a"] = Side(pair, "a")
-            sides["a"].keeper.follow_role(active=False)
+            sides["a"].keeper.follow_role(SyncRole(master=False))
             await until(lambda: pair.known("a") == len(flows))
             pair.cut("b")
             pair.serve_by("a")
@@ -344,7 +345,7 @@ def test_a_big_table_is_taken_as_own(pair: Pair) -> None:
 
     async def work() -> None:
         side = Side(pair, "a")
-        side.keeper.follow_role(active=True)
+        side.keeper.follow_role(SyncRole(master=True))
         try:
             await until(lambda: side.keeper.view(0.0) and side.view.age is not None)
             await until(lambda: side.view.own >= MANY)
@@ -360,7 +361,7 @@ def test_nothing_on_a_backup_changes_the_masters_connections(pair: Pair, fault: 
     async def work() -> None:
         async with both(pair, by_vrrp=True) as sides:
             master, backup = sides.values()
-            master.keeper.follow_role(active=True)
+            master.keeper.follow_role(SyncRole(master=True))
             add_entries(pair, "a", MANY)
             await until(lambda: pair.entries("b") == MANY)
             if fault == "restart":
@@ -394,9 +395,9 @@ def test_who_gives_up_forgets_and_takes_nothing_from_either_kernel(pair: Pair) -
             await flow.open()
             await until(lambda: sides["a"].view.own)
             await until(lambda: pair.entries("b") == 1)
-            sides["b"].keeper.follow_role(active=True)
+            sides["b"].keeper.follow_role(SyncRole(master=True))
             await until(lambda: sides["b"].view.own)
-            sides["a"].keeper.follow_role(active=False)
+            sides["a"].keeper.follow_role(SyncRole(master=False))
             await until(lambda: sides["a"].view.own == 0)
             assert (pair.entries("a"), pair.entries("b")) == (1, 1)
             await flow.close()
@@ -413,7 +414,7 @@ def test_a_backup_counts_as_the_peers_what_conntrackd_takes_for_its_own(
         async with serving(pair) as servers, both(pair) as sides:
             flow = Flow(pair, servers, ECHO, 0)
             await flow.open()
-            sides["b"].keeper.follow_role(active=False)
+            sides["b"].keeper.follow_role(SyncRole(master=False))
             await until(lambda: sides["b"].view.from_peer == 1)
             # As by itself after it has missed events
             await Conntrackd(sides["b"].folder / "conntrackd.ctl").query(kernel.Request.RESYNC)
@@ -438,9 +439,9 @@ def test_an_entry_that_expires_on_a_former_master_lives_on_at_the_peer(
             pair.run("a", f"conntrack -D -p tcp --sport {ports[0]}")
             await until(lambda: pair.entries("b") == 1)
             await until(lambda: sides["a"].view.own == 1)
-            sides["a"].keeper.follow_role(active=False)
+            sides["a"].keeper.follow_role(SyncRole(master=False))
             pair.serve_by("b")
-            sides["b"].keeper.follow_role(active=True)
+            sides["b"].keeper.follow_role(SyncRole(master=True))
             await until(lambda: sides["a"].view.own == 0)
             pair.run("a", f"conntrack -D -p tcp --sport {ports[1]}")
             received = sides["b"].view.received
@@ -458,7 +459,7 @@ def test_a_connection_whose_entry_comes_late_lives_where_its_packets_are_held(
 ) -> None:
     async def work() -> None:
         async with serving(pair) as servers, both(pair, hold=1.0) as sides:
-            sides["b"].keeper.follow_role(active=False)
+            sides["b"].keeper.follow_role(SyncRole(master=False))
             os.kill(sides["b"].process(), signal.SIGSTOP)
             flows = [Flow(pair, servers, ECHO, 0, vip) for vip in (VIP, VIP6)]
             flows += [Flow(pair, servers, DOWNLOAD, 0, vip) for vip in (VIP, VIP6)] if held else []
@@ -470,7 +471,7 @@ def test_a_connection_whose_entry_comes_late_lives_where_its_packets_are_held(
                 assert switch.turn_on(60.0)
                 switch.close()
             pair.serve_by("b")
-            sides["b"].keeper.follow_role(active=True)
+            sides["b"].keeper.follow_role(SyncRole(master=True))
             alive = [asyncio.create_task(flow.alive(LIMIT)) for flow in flows]
 
             def counted() -> tuple[int, int]:
@@ -716,9 +717,9 @@ async def test_a_new_master_frees_the_ports_of_ended_connections(tmp_path, activ
     young = YoungConnections(director, lambda: False, lambda: False)
     keeper = ConntrackSync(director, IpvsSync(director), young, held=lambda: None)
     if role_first:
-        keeper.follow_role(active=active)
+        keeper.follow_role(SyncRole(master=active))
     await keeper.after_table(DirectorSpec(state_sync=spec("a", by_vrrp=True)))
-    keeper.follow_role(active=active)
+    keeper.follow_role(SyncRole(master=active))
     (job,) = (job for job in keeper.jobs() if job.name == "ended connections")
     waiting = asyncio.ensure_future(job.wait())
     await asyncio.sleep(0)
@@ -754,12 +755,12 @@ def test_the_port_of_an_ended_connection_works_at_the_new_master(
 
     async def work() -> None:
         async with serving(pair), both(pair) as sides:
-            sides["b"].keeper.follow_role(active=False)
+            sides["b"].keeper.follow_role(SyncRole(master=False))
             pair.run("b", "nft -f -", data=reused_ports.render())
             await ask_from(pair, 10_000, port)
             await until(lambda: pair.entries("b", ENDED))
             pair.serve_by("b")
-            sides["b"].keeper.follow_role(active=True)
+            sides["b"].keeper.follow_role(SyncRole(master=True))
             with pair.inside("b"), contextlib.closing(HoldSwitch()) as switch:
                 assert switch.turn_on(60.0)
             again = ask_from(pair, 10_000, port)
@@ -802,7 +803,7 @@ async def hiding_master(pair):
     pair.run("a", "sysctl -w net.netfilter.nf_conntrack_events=1")
     async with both(pair, copy_after=30) as sides:
         for name, side in sides.items():
-            side.keeper.follow_role(active=name == "a")
+            side.keeper.follow_role(SyncRole(master=name == "a"))
         await sides["a"].young.after_table(DirectorSpec(state_sync=spec("a", copy_after=30)))
         sweeping = asyncio.create_task(keep_sweeping())
         lease = f"nft list set inet {copy_delay.TABLE} {copy_delay.HIDING}"
@@ -875,7 +876,7 @@ def test_a_hiding_master_returns_the_connections_that_began_on_its_peer(pair, mo
     async def work():
         async with serving(pair) as servers, hiding_master(pair) as sides:
             master, flow = sides["a"], Flow(pair, servers, ECHO, 0)
-            sides["b"].keeper.follow_role(active=False, others=True)
+            sides["b"].keeper.follow_role(SyncRole(master=False, others=True))
             await until(lambda: sides["b"].keeper.sends)
             pair.serve_by("b")
             await flow.open()
