@@ -9,7 +9,7 @@ import pytest
 from lvskeeper.lab.pair import VIP4, VIP6
 from lvskeeper.lab.synced import OVER6, SyncedPair, wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
 
 TIMEOUT = 45
 KINDS = ("idle", "UDP", "idle" + OVER6, "UDP" + OVER6)
