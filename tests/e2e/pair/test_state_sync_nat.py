@@ -105,8 +105,10 @@ def test_a_backup_deletes_the_copies_whose_end_it_has_missed(tmp_path) -> None:
                 wait_until_ready(site)
                 site.stop(first)
             site.pair.daemons[3 - first].wait_for("state_sync_peer_lost", timeout=TIMEOUT)
+            assert site.tracked(first) == in_ipvs() == 8
             site.pair.restart_director(first)
-            assert in_ipvs() == 8
+            wait_until_ready(site)
+            assert site.tracked(first) <= 3  # a refresh may be replacing one
             wait_until(lambda: site.tracked(first) == in_ipvs() == 3, "only 3 remain", 120)
             site.move()
             assert clients.survivors() == {"idle": 3}

@@ -35,6 +35,7 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.leftover_entries import LeftoverEntries
+from lvskeeper.daemon.director.sync.marked_copies import MarkedCopies
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import SyncRole
@@ -101,6 +102,9 @@ class ConntrackSync(Component):
         """Whether this director is master of other instances than the followed one."""
         self._is_alone = self._is_standby = self._role_changed = False
         self._masters = 0
+        self._has_lost = False
+        """Whether the peer may lack connections of an instance that it has taken."""
+        self.marked: Final = MarkedCopies()
         self.reassigned_at = -inf
         """When an instance last moved, or conntrackd lists the table; it may lie ahead."""
         self.up_to_date_since: float | None = None
@@ -140,6 +144,11 @@ class ConntrackSync(Component):
         return bool(self._watch.there) and self._figures.unconfirmed <= BACKLOG
 
     @property
+    def is_confirmed(self) -> bool:
+        """Whether at most one message is under way. A busy peer confirms only much later."""
+        return self._figures.unconfirmed <= 1
+
+    @property
     def is_backup(self) -> bool:
         """Whether conntrackd only receives."""
         return self._spec is not None and self._process.part is ExchangeRole.BACKUP
@@ -156,9 +165,15 @@ class ConntrackSync(Component):
         return bool(spec and spec.copy_after and not spec.external and is_master)
 
     @property
+    def is_split(self) -> bool:
+        """Whether this director of a pair is master of only some instances."""
+        spec = self._spec
+        return bool(spec and spec.tracks and spec.by_vrrp and self._masters) and not self._is_alone
+
+    @property
     def has_connections(self) -> bool:
         """Whether the connections of the peer have arrived here."""
-        return self._spec is not None and self._outlook.is_filled
+        return self._spec is not None and self._outlook.is_filled and not self.marked.is_deleting
 
     @override
     def works_with(self, kernel: Traits | None) -> bool:
@@ -257,6 +272,7 @@ class ConntrackSync(Component):
         if (role.masters, role.alone) != (self._masters, self._is_alone):
             self._note_reassignment()
         self._is_alone, self._is_standby = role.alone, role.standby and not others
+        self._has_lost = role.masters > 0 and (self._has_lost or role.masters < self._masters)
         self._masters = role.masters
         if not self._is_standby:
             self.up_to_date_since = None
@@ -336,6 +352,8 @@ class ConntrackSync(Component):
             if self._must_switch:
                 self._must_switch, wanted = False, self._wanted
                 await self._process.switch_to(wanted)
+                if self._spec is None:
+                    await self._mark_copies(wanted)
                 self._spec, self._watch, self._outlook = wanted, PeerWatch(), Outlook()
                 self.up_to_date_since = None
                 self._sentinel.remove()
@@ -359,6 +377,24 @@ class ConntrackSync(Component):
                 if self._process.part is not self._part(self._spec):
                     self._process.kill()
             self._update_outlook(self._spec, now)
+            await self._follow_marks(self._spec, self._received - received)
+
+    async def _mark_copies(self, spec: StateSyncSpec | None) -> None:
+        if spec and spec.tracks and not spec.external and self._part(spec) is ExchangeRole.BACKUP:
+            await self.marked.mark(self._applied)
+
+    async def _follow_marks(self, spec: StateSyncSpec, arrived: int) -> None:
+        if self._part(spec) is not ExchangeRole.BACKUP:
+            self.marked.marks = None
+        if (marks := self.marked.marks) is None:
+            return
+        marks.on_poll(arrived, is_confirmed=self.is_confirmed)
+        is_due = marks.is_due and self._is_standby and self.has_connections
+        if is_due and await self.marked.delete(self._applied, lambda: self._is_standby):
+            # A copy that needed one of their local ports has got a wrong one.
+            self._outlook.on_refill(asyncio.get_running_loop().time())
+            with contextlib.suppress(OperatorError, OSError):  # the next poll reports it
+                await self._process.control.query(Request.PULL_FROM_PEER)
 
     async def pull(self) -> None:
         """Ask the peer for all its connections. :meth:`poll` reports a failed conntrackd."""
@@ -371,6 +407,7 @@ class ConntrackSync(Component):
         """Empty conntrackd's cache for a *split*, if :attr:`reassigned_at` is still *since*."""
         async with self._polling:
             if self._running and self.reassigned_at == since:
+                self._has_lost = False
                 self._ended.follow_split(split)
                 self._free_ports()
                 await self._process.control.query(Request.FLUSH_OWN)
@@ -494,7 +531,8 @@ class ConntrackSync(Component):
             else:
                 if self._active is not None or part is ExchangeRole.BACKUP:
                     await control.query(Request.FLUSH_OWN)
-                if part is ExchangeRole.MASTER:
+                # Stale copies must not reach a serving peer; `OwnConnections` reports the rest.
+                if part is ExchangeRole.MASTER and (self._has_lost or not self.is_split):
                     await control.query(Request.RESYNC)
                 self._hiding.on_listing()
         self._registered = self._received
@@ -550,6 +588,8 @@ class ConntrackSync(Component):
                     await self._process.control.query(Request.PULL_FROM_PEER)
         elif news is False:
             self._emit(events.StateSyncPeerLost(format_duration(PEER_TIMEOUT), figures.own))
+            if self.is_backup:
+                await self._mark_copies(self._spec)
         self._report_errors(figures, now)
         if now >= self._next_refresh:
             await self._refresh(now)

@@ -57,8 +57,7 @@ class OwnConnections(Component):
 
     async def _follow(self) -> None:
         sync, role, now = self._sync, self._role(), time.monotonic()
-        spec = self._director.spec.state_sync
-        if not (spec and spec.tracks and spec.by_vrrp and role.masters) or role.alone:
+        if not sync.is_split:
             return
         if not self._is_valid():
             self._since, self._claimed = sync.reassigned_at, None

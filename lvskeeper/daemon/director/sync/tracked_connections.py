@@ -3,6 +3,7 @@
 import contextlib
 import time
 from collections.abc import Iterable, Iterator
+from functools import cache
 
 from lvskeeper.core.fullnat.ownership import Split
 from lvskeeper.core.fullnat.renewal import Sighting
@@ -11,7 +12,7 @@ from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.netlink.rtnetlink import own_addresses
+from lvskeeper.kernel.netlink.rtnetlink import is_own_address, own_addresses
 
 
 def read_split(spec: DirectorSpec) -> Split:
@@ -30,6 +31,14 @@ def sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> I
                 expires_at = time.monotonic() + entry.timeout
                 may_end = services.names_port(connection)
                 yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at, may_end)
+
+
+def copies_of_peer(spec: DirectorSpec) -> Iterator[Sighting]:
+    """Yield the TCP copies, except to this machine's addresses, which even a backup may serve."""
+    is_own = cache(is_own_address)
+    for seen in sightings(spec, Protocol.TCP, only_copies=True):
+        if not is_own(seen.connection.virtual.address):
+            yield seen
 
 
 def still_unused(connections: Iterable[OpenConnection]) -> Iterator[OpenConnection]:
