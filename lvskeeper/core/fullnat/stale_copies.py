@@ -28,15 +28,19 @@ class Marks:
     def __init__(self, expiries: Mapping[OpenConnection, float]) -> None:
         """*expiries* has ``-inf`` for the copies of ended connections."""
         self._expiries = expiries
-        self._has_arrived = self._is_confirmed = False
+        self._received, self._is_confirmed = 0, False
         self.is_due = False
         """Whether the peer has sent connections, which no backup does, and has finished."""
 
     def on_poll(self, arrived: int, *, is_confirmed: bool) -> None:
         """Process the number of entries that have *arrived* since the last poll."""
-        self.is_due = self._has_arrived and not is_transfer(arrived, len(self._expiries))
-        self._is_confirmed |= self._has_arrived and is_confirmed
-        self._has_arrived |= arrived > 0
+        if self._received:
+            # Steady traffic can look like a transfer. But what exceeds the marked copies makes
+            # the table grow, and the caller waits for the end of that.
+            count = len(self._expiries)
+            self.is_due = self._received >= count or not is_transfer(arrived, count)
+            self._is_confirmed |= is_confirmed
+        self._received += arrived
 
     def stale(self, copies: Sequence[Sighting], *, may_split: bool) -> list[OpenConnection]:
         """Return the copies that the transfer has not replaced.

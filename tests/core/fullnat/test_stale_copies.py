@@ -54,9 +54,13 @@ def test_an_ended_connection_keeps_its_port_for_the_servers_time_wait():
     assert search([COPY._replace(has_ended=True)]) == {0: Finding()}
 
 
-def test_marks_are_read_only_after_a_transfer():
-    marks, answers = Marks({OPEN: 9000}), []
-    for arrived in (0, 0, 1, 5000, 20):
+@pytest.mark.parametrize(
+    "polls", [(0, 0, 1, 1500, 20), (0, 900, 900, 900, 900)], ids=["quiet", "busy"]
+)
+def test_marks_are_read_only_after_a_transfer(polls):
+    many = {OPEN._replace(client=CLIENT._replace(port=port)): 9000 for port in range(2000)}
+    marks, answers = Marks(many), []
+    for arrived in polls:
         marks.on_poll(arrived, is_confirmed=True)
         answers.append(marks.is_due)
     assert answers == [False, False, False, False, True]

@@ -104,6 +104,8 @@ class ConntrackSync(Component):
         self._masters = 0
         self._has_lost = False
         """Whether the peer may lack connections of an instance that it has taken."""
+        self.awaits_claim = False
+        """Whether a master has skipped its listing, so that a returning peer would get nothing."""
         self.marked: Final = MarkedCopies()
         self.reassigned_at = -inf
         """When an instance last moved, or conntrackd lists the table; it may lie ahead."""
@@ -407,7 +409,7 @@ class ConntrackSync(Component):
         """Empty conntrackd's cache for a *split*, if :attr:`reassigned_at` is still *since*."""
         async with self._polling:
             if self._running and self.reassigned_at == since:
-                self._has_lost = False
+                self._has_lost = self.awaits_claim = False
                 self._ended.follow_split(split)
                 self._free_ports()
                 await self._process.control.query(Request.FLUSH_OWN)
@@ -532,7 +534,9 @@ class ConntrackSync(Component):
                 if self._active is not None or part is ExchangeRole.BACKUP:
                     await control.query(Request.FLUSH_OWN)
                 # Stale copies must not reach a serving peer; `OwnConnections` reports the rest.
-                if part is ExchangeRole.MASTER and (self._has_lost or not self.is_split):
+                is_master = part is ExchangeRole.MASTER
+                self.awaits_claim = is_master and self.is_split and not self._has_lost
+                if is_master and not self.awaits_claim:
                     await control.query(Request.RESYNC)
                 self._hiding.on_listing()
         self._registered = self._received

@@ -64,7 +64,7 @@ class OwnConnections(Component):
             self._due_at = self._since + TRANSFER_TIME
         if not (sync.sends and sync.is_drained):
             self._due_at = max(self._due_at, now + TRANSFER_TIME)
-        if now < self._due_at:
+        if now < self._due_at and not (sync.awaits_claim and sync.sends):
             return
         split = await asyncio.to_thread(read_split, self._director.spec)
         if split != self._claimed:
