@@ -15,8 +15,8 @@ from lvskeeper.units import Address
 class Split(Struct, frozen=True):
     """Where the virtual addresses of VRRP are."""
 
-    here: frozenset[Address] = frozenset()
-    elsewhere: frozenset[Address] = frozenset()
+    here: frozenset[Address]
+    elsewhere: frozenset[Address]
 
     def serves(self, destination: Address, reply_destination: Address) -> bool | None:
         """Return whether a connection passes this director; ``None`` if no address shows that."""

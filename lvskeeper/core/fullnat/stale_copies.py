@@ -18,7 +18,7 @@ from lvskeeper.core.ipvs.sync_messages import OpenConnection
 REFRESH_MARGIN: Final = 1.25
 """Refresh intervals until the next refresh has arrived completely."""
 MARK: Final = 86_400
-"""Seconds that a marked copy lasts longer. A transfer can repeat the real expiry time."""
+"""Seconds added to a copy's timeout, so that a transfer visibly changes its expiry time."""
 
 
 @final
