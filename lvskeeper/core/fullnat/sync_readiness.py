@@ -78,11 +78,6 @@ class Facts(Struct, frozen=True):
     """Whether IPVS keeps connections through NAT out of that table."""
 
 
-def is_transfer(arrived: int, entries: int) -> bool:
-    """Return whether more has *arrived* between two polls than clients add to so many *entries*."""
-    return arrived > max(500, entries // 20)
-
-
 class _Mark(NamedTuple):
     """The size of the table at a time; ``None`` before the first poll."""
 
@@ -179,7 +174,8 @@ class Outlook:
         if self._refill is None:
             return
         since, entries = self._refill
-        if not facts.peer or entries is None or is_transfer(facts.entries - entries, entries):
+        # New clients make the table grow too, but far more slowly than a refill does.
+        if not facts.peer or entries is None or facts.entries - entries > max(500, entries // 20):
             self._refill = _Mark(now, facts.entries)
         elif now - since >= REFILL_END_DELAY:
             self._refill, self._flushed = None, False

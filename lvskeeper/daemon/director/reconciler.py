@@ -60,7 +60,6 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.lost_copies import LostCopies
 from lvskeeper.daemon.director.sync.orphaned_flows import OrphanedFlows
 from lvskeeper.daemon.director.sync.own_connections import OwnConnections
-from lvskeeper.daemon.director.sync.stale_copies import StaleCopies
 from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
@@ -190,7 +189,6 @@ class Reconciler:
             self._stuck_handshakes,
             LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync),
             OwnConnections(self, lambda: self._ipvs_sync.role, self.state_sync),
-            StaleCopies(self, self._ipvs_sync, self.state_sync),
             OrphanedFlows(self, lambda: self._ipvs_sync.role),
             ReusedPorts(self, self.nft_ruleset),
             Firewalls(self, self.nft_ruleset, self._track_connections),

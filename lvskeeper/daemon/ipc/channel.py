@@ -90,8 +90,6 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
     """Whether it is master of all instances, so that no peer serves a connection."""
     masters: int = 0
     """The number of instances of which it is master."""
-    standby: bool = False
-    """Whether the followed instance is BACKUP, which lasts only beside a master, unlike FAULT."""
 
     def has_lost(self, before: "SyncRole") -> bool:
         """Return whether the peer may now serve connections that this director has served."""

@@ -1,99 +1,69 @@
-"""Which copies a backup deletes."""
-
-from math import inf
+"""When a backup may delete copies, and which."""
 
 import pytest
 
+from lvskeeper.core.fullnat.conntrackd import Figures
 from lvskeeper.core.fullnat.renewal import Sighting
-from lvskeeper.core.fullnat.stale_copies import Finding, Marks, StaleSearch
+from lvskeeper.core.fullnat.stale_copies import MAX_PULLS, StaleSearch, Step, still_marked
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import DestKey, Forward, Protocol
 
 CLIENT, SERVICE, SERVER, OTHER = (DestKey(bytes((10, 0, 0, n)), 80) for n in (1, 2, 3, 4))
 OPEN = OpenConnection(Protocol.TCP, CLIENT, SERVICE, SERVER, Forward.NAT, 0)
 COPY = Sighting(OPEN, is_copy=True, has_ended=False, expires_at=9000)
-REFRESHED, LATER = (
-    COPY._replace(expires_at=9040),
-    COPY._replace(connection=OPEN._replace(client=OTHER)),
-)
-PULL = Finding(needs_pull=True)
 
 
-def search(*readings, entries=10, is_confirmed=True):
-    """Return the findings by time; the search must be over after the last reading."""
-    made, now, findings = StaleSearch(), 0, {}
-    for copies in readings:
-        findings[now] = made.on_copies(
-            copies, now, refresh_interval=40, entries=entries, is_confirmed=is_confirmed
-        )
-        now = made.due_at
-    assert now == inf
-    return findings
+def poll(search, *beacons, now=0, **figures):
+    """Return the number of pulls."""
+    return sum(search.on_poll(beacon, Figures(**figures), now, has_peer=True) for beacon in beacons)
 
 
-@pytest.mark.parametrize(("entries", "seconds"), [(10, 65), (80_000, 90)])
-def test_a_copy_is_stale_if_neither_a_refresh_nor_a_pull_replaces_it(entries, seconds):
-    findings = search(
-        [COPY],
-        [COPY._replace(expires_at=9001), LATER],
-        [COPY, LATER._replace(expires_at=9040)],
-        entries=entries,
-    )
-    assert findings == {0: Finding(), 50: PULL, seconds: Finding([OPEN], needs_pull=True)}
+@pytest.fixture
+def marked():
+    """A search that has had the beacon 7 several times before its marks were complete."""
+    search = StaleSearch()
+    assert (poll(search, None, 7, 7, 7), search.step) == (0, Step.MARK)
+    search.on_marked()
+    assert poll(search, 7) == 1
+    return search
 
 
-def test_a_backup_without_stale_copies_asks_for_nothing():
-    assert search([COPY], [REFRESHED]) == {0: Finding(), 50: Finding()}
+@pytest.mark.parametrize("deleted", [0, 1])
+def test_two_more_arrivals_prove_a_transfer(marked, deleted):
+    assert (poll(marked, None, 7, None, None), marked.step) == (1, Step.AWAIT_PROOF)
+    assert (poll(marked, 7), marked.step) == (0, Step.DELETE)
+    marked.on_deleted(deleted)
+    assert (poll(marked, None, 7), marked.step) == (deleted, Step.DONE)
+    assert not marked.delays_readiness(0)
 
 
-def test_a_master_may_refresh_rarely():
-    assert search([COPY], [COPY], [REFRESHED]) == {0: Finding(), 50: PULL, 65: Finding()}
+def test_a_new_beacon_starts_the_proof_again(marked):
+    assert (poll(marked, 7, 8, 8), marked.step) == (3, Step.AWAIT_PROOF)
+    assert (poll(marked, 8), marked.step) == (0, Step.DELETE)
 
 
-def test_an_ended_connection_keeps_its_port_for_the_servers_time_wait():
-    assert search([COPY._replace(has_ended=True)]) == {0: Finding()}
+@pytest.mark.parametrize("fault", ["lost", "failed", "malformed"])
+def test_a_missing_message_starts_the_proof_again(marked, fault):
+    poll(marked, 7)
+    assert (poll(marked, 7, 7, 7, **{fault: 1}), marked.step) == (3, Step.AWAIT_PROOF)
+    assert (poll(marked, 7, **{fault: 1}), marked.step) == (0, Step.DELETE)
 
 
-@pytest.mark.parametrize(
-    "polls", [(0, 0, 1, 1500, 20), (0, 900, 900, 900, 900)], ids=["quiet", "busy"]
-)
-def test_marks_are_read_only_after_a_transfer(polls):
-    many = {OPEN._replace(client=CLIENT._replace(port=port)): 9000 for port in range(2000)}
-    marks, answers = Marks(many), []
-    for arrived in polls:
-        marks.on_poll(arrived, is_confirmed=True)
-        answers.append(marks.is_due)
-    assert answers == [False, False, False, False, True]
+def test_a_lossy_link_gets_few_requests_and_delays_no_move_for_long(marked):
+    assert 1 + sum(poll(marked, 7, lost=count) for count in range(50)) == MAX_PULLS
+    assert [marked.delays_readiness(now) for now in (29, 30)] == [True, False]
+    assert (poll(marked, None, now=600), marked.step) == (0, Step.DONE)
 
 
-@pytest.mark.parametrize(
-    ("copies", "may_split", "stale"),
-    [
-        ([COPY], False, [OPEN]),
-        ([REFRESHED], False, []),
-        ([COPY], True, []),
-        ([COPY, LATER], True, [OPEN]),
-    ],
-)
-def test_a_marked_copy_is_stale_if_the_peer_serves_its_address(copies, may_split, stale):
-    assert after_transfer(is_confirmed=True).stale(copies, may_split=may_split) == stale
+def test_a_master_without_a_beacon_causes_only_a_short_wait():
+    search = StaleSearch()
+    search.on_poll(None, Figures(), 0, has_peer=False)
+    assert poll(search, None, now=100) + poll(search, None, now=104, injected=10**6) == 0
+    assert search.step is Step.AWAIT_BEACON
+    assert [search.delays_readiness(now) for now in (104, 105)] == [True, False]
 
 
-def after_transfer(*, is_confirmed):
-    marks = Marks({OPEN: 9000})
-    for arrived in (1, 0):
-        marks.on_poll(arrived, is_confirmed=is_confirmed)
-    return marks
-
-
-def test_nothing_is_stale_if_the_master_may_not_have_got_the_pull():
-    marks = after_transfer(is_confirmed=False)
-    assert marks.stale([COPY], may_split=False) == []
-    assert marks.stale([COPY, LATER], may_split=False) == [OPEN]
-    assert search([COPY], [COPY, LATER], [COPY, LATER])[65] == Finding()
-    assert search([COPY], [COPY], [COPY], is_confirmed=False)[65] == Finding()
-
-
-def test_only_an_open_copy_counts_as_vanished():
-    marks = Marks({OPEN: 9000, LATER.connection: -inf})
-    assert (marks.vanished([]), marks.vanished([REFRESHED])) == ([OPEN], [])
+@pytest.mark.parametrize(("expiry", "stale"), [(8999, [OPEN]), (8990, []), (9010, [])])
+def test_only_a_copy_that_has_kept_its_mark_is_stale(expiry, stale):
+    later = COPY._replace(connection=OPEN._replace(client=OTHER))
+    assert still_marked([COPY._replace(expires_at=expiry), later], {OPEN: 9000}) == stale

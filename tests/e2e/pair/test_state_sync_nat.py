@@ -1,5 +1,6 @@
 """``state_sync`` for a file with nothing but NAT: no other feature turns connection tracking on."""
 
+import contextlib
 import re
 import sys
 from pathlib import Path
@@ -8,6 +9,7 @@ from typing import Final
 import pytest
 
 from lvskeeper.cli.client import Client
+from lvskeeper.core.fullnat.stale_copies import READY_TIMEOUT
 from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import VIP4, WEB
 from lvskeeper.lab.synced import DOWNLOAD, OpenConnections, SyncedPair, wait_until
@@ -25,6 +27,9 @@ SERVICES: Final = "".join(
 ONLY_REPLIES: Final = (
     "table ip replies { chain forward { type filter hook forward priority 0; policy drop; "
     "ip saddr 10.1.0.0/16 accept; }; }"
+)
+NO_REQUESTS: Final = (
+    "table ip one_way { chain input { type filter hook input priority 0; udp dport 3780 drop; }; }"
 )
 
 
@@ -84,49 +89,53 @@ def test_with_a_sync_daemon_they_stay_in_ipvs_and_reach_a_late_peer(tmp_path, de
             move_there_and_back(site, clients)
 
 
-def refresh_often(site: SyncedPair) -> None:
-    for number in (1, 2):
-        site.run(number, "sysctl", "net.netfilter.nf_conntrack_udp_timeout_stream=45")
-
-
-def test_a_backup_deletes_the_copies_whose_end_it_has_missed(tmp_path) -> None:
-    def in_ipvs():
-        return site.run(first, "ipvsadm", "-Lnc").count("ESTABLISHED")
+@pytest.mark.parametrize(("kept", "is_busy"), [(3, False), (0, False), (0, True)])
+def test_a_backup_deletes_the_copies_whose_end_it_has_missed(tmp_path, kept, is_busy) -> None:
+    def count_entries():
+        copies = site.run(first, "conntrack", "-L", "-p", "tcp", "--dport", "83")
+        in_ipvs = re.findall(r"ESTABLISHED .*:83 ", site.run(first, "ipvsadm", "-Lnc"))
+        return copies.count("ESTABLISHED"), len(in_ipvs)
 
     with SyncedPair(tmp_path) as site:
-        refresh_often(site)
         start(site, 0, without="lvs_sync_daemon .*")
         first = site.active
-        # The peer would still send the ends of connections that it has in TIME_WAIT.
-        site.run(3 - first, "sysctl", "net.netfilter.nf_conntrack_tcp_timeout_time_wait=1")
-        with site.open_connections(["idle"], 3) as clients:
-            with site.open_connections(["idle"], 5):
+        # The peer would still send the ends of connections that it has in TIME_WAIT or CLOSE.
+        for state in ("time_wait", "close"):
+            site.run(3 - first, "sysctl", f"net.netfilter.nf_conntrack_tcp_timeout_{state}=1")
+        with site.open_connections(["idle"] if kept else [], kept) as clients:
+            with site.open_connections(["download"], 5):
                 site.move()
                 wait_until_ready(site)
                 site.stop(first)
             site.pair.daemons[3 - first].wait_for("state_sync_peer_lost", timeout=TIMEOUT)
-            assert site.tracked(first) == in_ipvs() == 8
-            site.pair.restart_director(first)
-            wait_until_ready(site)
-            assert site.tracked(first) <= 3  # a refresh may be replacing one
-            wait_until(lambda: site.tracked(first) == in_ipvs() == 3, "only 3 remain", 120)
+            assert count_entries() == (5, 5)
+            with site.pair.traffic() if is_busy else contextlib.nullcontext():
+                site.pair.restart_director(first)
+                wait_until_ready(site)
+            assert count_entries() == (0, 0)
             site.move()
-            assert clients.survivors() == {"idle": 3}
+            assert sum(clients.survivors().values()) == kept
 
 
-def test_no_copy_is_stale_while_both_directors_have_a_fault(tmp_path) -> None:
+@pytest.mark.parametrize("reason", ["no master", "one-way link"])
+def test_a_backup_keeps_its_copies_without_a_transfer(tmp_path, reason) -> None:
     with SyncedPair(tmp_path) as site:
-        refresh_often(site)
         start(site, 0, without="lvs_sync_daemon .*")
+        master, backup = site.active, 3 - site.active
         with site.open_connections(["idle"], 3) as clients:
-            second = site.move()
-            wait_until_ready(site)
-            site.leave(3 - second)
-            site.leave(second)
-            with pytest.raises(TimeoutError):
-                wait_until(lambda: not site.tracked(second), "the copies are gone", 60)
-            site.leave(second, stay=True)
-            site.served_by(second)
+            site.knows(backup, clients)
+            site.stop(backup)
+            site.leave(backup)
+            if reason == "no master":
+                site.leave(master)
+            else:
+                site.run(master, "nft", NO_REQUESTS)
+            site.pair.daemons[backup].start()
+            with site.pair.traffic(), pytest.raises(TimeoutError):
+                wait_until(lambda: not site.tracked(backup), "the copies are gone", READY_TIMEOUT)
+            site.destroy(master)
+            site.leave(backup, stay=True)
+            site.taken_by(backup)
             assert clients.survivors() == {"idle": 3}
 
 

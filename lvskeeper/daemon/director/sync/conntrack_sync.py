@@ -19,13 +19,14 @@ from lvskeeper.core.fullnat.conntrackd import (
     PeerWatch,
     refresh_pause,
 )
-from lvskeeper.core.fullnat.hiding import OVERRUN_REPORT_DELAY, Hiding
+from lvskeeper.core.fullnat.hiding import OVERRUN_REPORT_DELAY
 from lvskeeper.core.fullnat.ownership import Split
 from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.sync.check_sources import check_sources
+from lvskeeper.daemon.director.sync.conntrackd_cache import ConntrackdCache
 from lvskeeper.daemon.director.sync.conntrackd_process import (
     ConntrackdProcess,
     Starter,
@@ -35,13 +36,15 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.leftover_entries import LeftoverEntries
-from lvskeeper.daemon.director.sync.marked_copies import MarkedCopies
+from lvskeeper.daemon.director.sync.stale_copies import StaleCopies
+from lvskeeper.daemon.director.sync.sync_reports import ErrorReport, describe_risks, full_report
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.conntrack import conntrackd as kernel
+from lvskeeper.kernel.conntrack.beacon import Beacon
 from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.kernel.conntrack.table_size import entries
@@ -59,9 +62,6 @@ TRANSFER_TIMEOUT: Final = 10.0
 """Longest time in seconds that a role change waits for a running transfer to end."""
 READY_DELAY: Final = 3.5
 """Seconds until the master knows that a backup is ready; it refuses a handover before that."""
-ERROR_REPORT_INTERVAL: Final = 60.0
-"""Seconds between two reports of errors."""
-SKIP_SHORT_ONES: Final = "`copy_after 1` in `state_sync` would leave out short connections"
 
 
 @final
@@ -88,6 +88,8 @@ class ConntrackSync(Component):
         self._young = young
         self._holds = TakeoverHoldReport(self._emit, held)
         self._process = ConntrackdProcess(self._emit, director.run_dir, start, spare_dir)
+        self._cache = ConntrackdCache(self._process, young)
+        self._errors = ErrorReport(self._emit)
         self._polling = asyncio.Lock()
         self._spec: StateSyncSpec | None = None
         self._wanted: StateSyncSpec | None = None
@@ -100,34 +102,27 @@ class ConntrackSync(Component):
         self._active: bool | None = None
         self._others = False
         """Whether this director is master of other instances than the followed one."""
-        self._is_alone = self._is_standby = self._role_changed = False
+        self._is_alone = self._role_changed = False
         self._masters = 0
         self._has_lost = False
         """Whether the peer may lack connections of an instance that it has taken."""
-        self.awaits_claim = False
-        """Whether a master has skipped its listing, so that a returning peer would get nothing."""
-        self.marked: Final = MarkedCopies()
         self.reassigned_at = -inf
         """When an instance last moved, or conntrackd lists the table; it may lie ahead."""
-        self.up_to_date_since: float | None = None
-        """Since when this backup has received all that a master sends."""
         self._role_since = -inf
         self._new_role = asyncio.Event()
-        self._sentinel = Sentinel()
+        self._sentinel, self._beacon = Sentinel(), Beacon()
+        self._stale = StaleCopies(ipvs, lambda: self._applied)
         self._ended = EndedConnections()
         self._leftovers, self._awaits_renewal = LeftoverEntries(), awaits_renewal
         self._received = 0
         """Entries and their changes that have come from the peer."""
-        self._registered = 0
-        """How many of them conntrackd has registered as its own; it would not send the others."""
         self._receiving = False
         """Whether more than BACKLOG entries arrived between the last two polls."""
         self._outlook = Outlook()
-        self._hiding = Hiding()
         self._watch = PeerWatch()
-        self._figures = self._reported = Figures()
+        self._figures = Figures()
         self._figures_at = self._ready_at = -inf
-        self._reported_at = self._next_refresh = 0.0
+        self._next_refresh = 0.0
 
     @property
     def _running(self) -> bool:
@@ -146,9 +141,9 @@ class ConntrackSync(Component):
         return bool(self._watch.there) and self._figures.unconfirmed <= BACKLOG
 
     @property
-    def is_confirmed(self) -> bool:
-        """Whether at most one message is under way. A busy peer confirms only much later."""
-        return self._figures.unconfirmed <= 1
+    def awaits_claim(self) -> bool:
+        """Whether conntrackd has nothing to send until the reports after :meth:`forget_own`."""
+        return self._cache.awaits_claim
 
     @property
     def is_backup(self) -> bool:
@@ -158,7 +153,7 @@ class ConntrackSync(Component):
     @property
     def allows_hiding(self) -> bool:
         """Whether conntrackd will not list the kernel's table before lvskeeper asks for it."""
-        return self._lists_late and self._hiding.is_allowed(asyncio.get_running_loop().time())
+        return self._lists_late and self._cache.hiding.is_allowed(asyncio.get_running_loop().time())
 
     @property
     def _lists_late(self) -> bool:
@@ -175,7 +170,7 @@ class ConntrackSync(Component):
     @property
     def has_connections(self) -> bool:
         """Whether the connections of the peer have arrived here."""
-        return self._spec is not None and self._outlook.is_filled and not self.marked.is_deleting
+        return self._spec is not None and self._outlook.is_filled
 
     @override
     def works_with(self, kernel: Traits | None) -> bool:
@@ -208,6 +203,7 @@ class ConntrackSync(Component):
             share=SHARE,
             wait=self._ended.due.wait,
         )
+        yield Job("stale copies", self._stale.work, STATE_SYNC_INTERVAL, wait=self._stale.due.wait)
         leftovers = self._leftovers
         yield Job(
             "leftover entries", leftovers.delete, STATE_SYNC_INTERVAL, wait=leftovers.due.wait
@@ -261,7 +257,9 @@ class ConntrackSync(Component):
         if self._spec and self._spec.copy_after and self._process.part is ExchangeRole.MASTER:
             return 0  # the others are short connections of its own
         own = 0 if self._active is False else self._figures.own
-        return max(min(entries() - own - self._sentinel.placed, self._received), 0)
+        return max(
+            min(entries() - own - self._sentinel.placed - self._beacon.placed, self._received), 0
+        )
 
     def follow_role(self, role: SyncRole) -> None:
         """Process whether this director is master of the followed instance, of others, or of all.
@@ -273,11 +271,11 @@ class ConntrackSync(Component):
         self._role_changed |= role.alone and not self._is_alone
         if (role.masters, role.alone) != (self._masters, self._is_alone):
             self._note_reassignment()
-        self._is_alone, self._is_standby = role.alone, role.standby and not others
+        self._is_alone = role.alone
         self._has_lost = role.masters > 0 and (self._has_lost or role.masters < self._masters)
         self._masters = role.masters
-        if not self._is_standby:
-            self.up_to_date_since = None
+        if active or others:
+            self._stale.stop()
         if active and self._active is False and self._spec is not None:
             self._report_take_over(self._spec)
             self._young.resume()
@@ -313,27 +311,8 @@ class ConntrackSync(Component):
     @override
     def report(self) -> None:
         """Report the current state; nothing if state sync is not configured."""
-        if self._spec is None:
-            return
-        figures, risks = self._figures, self._risks(self._spec)
-        self._emit(
-            events.StateSyncReport(
-                keeps=_tristate(None if risks is None else not risks),
-                reasons=self._in_words(risks or ()),
-                serves=_tristate(self._active),
-                peer=_tristate(self._watch.there),
-                entries=entries(),
-                own=figures.own,
-                injected=figures.injected,
-                removed=figures.removed,
-                refused=figures.failed,
-                unconfirmed=figures.unconfirmed,
-                lost=figures.lost,
-                overruns=figures.overruns,
-                errors=figures.errors,
-                ipvs=self._ipvs.running,
-            )
-        )
+        if view := self.view(self._figures_at):
+            self._emit(full_report(view, self._figures, entries()))
 
     def _report_take_over(self, spec: StateSyncSpec) -> None:
         now = asyncio.get_running_loop().time()
@@ -354,11 +333,8 @@ class ConntrackSync(Component):
             if self._must_switch:
                 self._must_switch, wanted = False, self._wanted
                 await self._process.switch_to(wanted)
-                if self._spec is None:
-                    await self._mark_copies(wanted)
                 self._spec, self._watch, self._outlook = wanted, PeerWatch(), Outlook()
-                self.up_to_date_since = None
-                self._sentinel.remove()
+                await self.close()
             if self._spec is None:
                 return
             now = asyncio.get_running_loop().time()
@@ -368,9 +344,12 @@ class ConntrackSync(Component):
                 if not self._running and now >= self._process.next_try:
                     await self._come_up(self._spec)
                 if self._running:
+                    beacon = self._take_beacon()
                     await self._take_figures(now)
+                    await self._follow_stale(beacon, now)
                     await self._follow_part(self._spec, now)
-                    await self._follow_hiding(now)
+                    if await self._cache.follow_hiding(now, lists_late=self._lists_late):
+                        await self._register_own()
                     await self._follow_leftovers(self._spec, now)
                     if self._received != received:
                         self._free_ports()
@@ -379,24 +358,38 @@ class ConntrackSync(Component):
                 if self._process.part is not self._part(self._spec):
                     self._process.kill()
             self._update_outlook(self._spec, now)
-            await self._follow_marks(self._spec, self._received - received)
+            self._offer_beacon()
 
-    async def _mark_copies(self, spec: StateSyncSpec | None) -> None:
-        if spec and spec.tracks and not spec.external and self._part(spec) is ExchangeRole.BACKUP:
-            await self.marked.mark(self._applied)
+    @property
+    def _uses_beacon(self) -> bool:
+        # An external conntrackd would send the backup's deletions, and may leave out connections.
+        spec = self._spec
+        return bool(spec and spec.tracks and spec.by_vrrp and not spec.external)
 
-    async def _follow_marks(self, spec: StateSyncSpec, arrived: int) -> None:
-        if self._part(spec) is not ExchangeRole.BACKUP:
-            self.marked.marks = None
-        if (marks := self.marked.marks) is None:
-            return
-        marks.on_poll(arrived, is_confirmed=self.is_confirmed)
-        is_due = marks.is_due and self._is_standby and self.has_connections
-        if is_due and await self.marked.delete(self._applied, lambda: self._is_standby):
-            # A copy that needed one of their local ports has got a wrong one.
-            self._outlook.on_refill(asyncio.get_running_loop().time())
-            with contextlib.suppress(OperatorError, OSError):  # the next poll reports it
-                await self._process.control.query(Request.PULL_FROM_PEER)
+    def _offer_beacon(self) -> None:
+        """Keep a beacon exactly while conntrackd has every connection of the pair."""
+        is_complete = not (self._role_changed or self._cache.lacks_copies)
+        is_complete &= {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self._outlook.risks or ())
+        is_master = self._running and self._process.part is ExchangeRole.MASTER
+        if self._uses_beacon and is_master and self._is_alone and is_complete:
+            self._beacon.place()
+        elif self._beacon.placed:
+            self._beacon.take()
+
+    def _take_beacon(self) -> int | None:
+        beacon = self._beacon.take() if self._uses_beacon and self.is_backup else None
+        self._received -= beacon is not None
+        return beacon
+
+    async def _note_gap(self) -> None:
+        if self._spec and self._uses_beacon and self._part(self._spec) is ExchangeRole.BACKUP:
+            await self._stale.note_gap()
+
+    async def _follow_stale(self, beacon: int | None, now: float) -> None:
+        if self._stale.delays_readiness(now):
+            self._outlook.on_refill(now)
+        if self._stale.on_poll(beacon, self._figures, now, has_peer=bool(self._watch.there)):
+            await self._process.control.query(Request.PULL_FROM_PEER)
 
     async def pull(self) -> None:
         """Ask the peer for all its connections. :meth:`poll` reports a failed conntrackd."""
@@ -409,10 +402,10 @@ class ConntrackSync(Component):
         """Empty conntrackd's cache for a *split*, if :attr:`reassigned_at` is still *since*."""
         async with self._polling:
             if self._running and self.reassigned_at == since:
-                self._has_lost = self.awaits_claim = False
+                self._has_lost = False
                 self._ended.follow_split(split)
                 self._free_ports()
-                await self._process.control.query(Request.FLUSH_OWN)
+                await self._cache.empty()
 
     async def replace_copies(self, since: float) -> None:
         """Send conntrackd's cache, if :attr:`reassigned_at` is still *since*."""
@@ -440,9 +433,6 @@ class ConntrackSync(Component):
         has_changed = self._outlook.on_poll(facts, now)
         if not self._outlook.is_filled:
             self._ready_at = now + READY_DELAY
-        # The peer of an external conntrackd may not be lvskeeper, and may send only a part.
-        follows = self._is_standby and spec.tracks and not spec.external and self._risks(spec) == ()
-        self.up_to_date_since = (self.up_to_date_since or now) if follows else None
         if not has_changed:
             return
         if self._outlook.risks:
@@ -454,12 +444,8 @@ class ConntrackSync(Component):
         return "; ".join(self._describe_risks(risks))
 
     def _describe_risks(self, risks: Iterable[Risk]) -> Iterator[str]:
-        details = {Risk.ABSENT: self._process.reason, Risk.UNREACHED: self._ipvs.way}
-        if self._spec and not self._spec.copy_after:
-            details |= dict.fromkeys((Risk.BEHIND, Risk.OVERRUN), SKIP_SHORT_ONES)
-        for risk in risks:
-            detail = details.get(risk)
-            yield f"{risk}: {detail}" if detail else str(risk)
+        delays = bool(self._spec and self._spec.copy_after)
+        return describe_risks(risks, self._process.reason, self._ipvs.way, delays=delays)
 
     @override
     async def remove(self) -> None:
@@ -467,11 +453,13 @@ class ConntrackSync(Component):
         async with self._polling:
             await self._process.switch_to(None)
             self._spec = self._wanted = None
-            self._sentinel.remove()
+            await self.close()
 
     @override
     async def close(self) -> None:
+        self._stale.stop()
         self._sentinel.remove()
+        self._beacon.close()
 
     async def _come_up(self, spec: StateSyncSpec) -> None:
         self._watch = PeerWatch()
@@ -487,7 +475,10 @@ class ConntrackSync(Component):
 
     async def _start(self, spec: StateSyncSpec) -> None:
         await self._find_sources()
-        self._reported = self._figures = await self._process.start(spec, self._part(spec))
+        if self.is_backup or not self._running:
+            await self._note_gap()
+        self._figures = await self._process.start(spec, self._part(spec))
+        self._errors.count_from(self._figures)
         self._received += self._figures.injected + self._figures.updated
         await self._register_own(is_new=True)
         # Request what the peer sent while this conntrackd was not running.
@@ -522,34 +513,15 @@ class ConntrackSync(Component):
         With *is_new*, it has just started, and has registered the kernel's whole table.
         """
         self._role_changed = False
-        part, control = self._process.part, self._process.control
-        async with self._young.suspended():
-            if part is ExchangeRole.MASTER and await self._young.has_hidden():
-                if is_new:
-                    await control.query(Request.FLUSH_OWN)
-                if is_new or self._registered != self._received:
-                    self._young.report_all()
-                self._hiding.postpone_listing(asyncio.get_running_loop().time())
-            else:
-                if self._active is not None or part is ExchangeRole.BACKUP:
-                    await control.query(Request.FLUSH_OWN)
-                # Stale copies must not reach a serving peer; `OwnConnections` reports the rest.
-                is_master = part is ExchangeRole.MASTER
-                self.awaits_claim = is_master and self.is_split and not self._has_lost
-                if is_master and not self.awaits_claim:
-                    await control.query(Request.RESYNC)
-                self._hiding.on_listing()
-        self._registered = self._received
+        if self._uses_beacon and (is_new or not self.is_backup):
+            self._beacon.take()  # it must not be reported before the other entries
+        await self._cache.fill(
+            is_new=is_new,
+            knows_role=self._active is not None,
+            peer_serves=self.is_split and not self._has_lost,
+        )
         self._note_reassignment()
         await self._send_own()
-
-    async def _follow_hiding(self, now: float) -> None:
-        if self._hiding.take_report(now) and self._lists_late:
-            self._young.report_all()
-        if self._hiding.is_listing_due(now):
-            self._hiding.postpone_listing(now)
-            if not await self._young.has_hidden():
-                await self._register_own()
 
     async def _follow_leftovers(self, spec: StateSyncSpec, now: float) -> None:
         leftovers = self._leftovers
@@ -572,12 +544,14 @@ class ConntrackSync(Component):
 
     async def _take_figures(self, now: float) -> None:
         before, figures = self._figures, await self._process.control.figures()
+        figures = replace(figures, own=max(figures.own - self._beacon.placed, 0))
         self._figures, self._figures_at = figures, now
         arrived = figures.injected + figures.updated - before.injected - before.updated
         self._received += max(arrived, 0)
+        self._cache.lacks_copies |= arrived > 0
         self._receiving = arrived > BACKLOG
         if figures.overruns > before.overruns:
-            self._hiding.on_overrun(now)
+            self._cache.hiding.on_overrun(now)
             if self._process.part is ExchangeRole.MASTER:
                 self._note_reassignment(OVERRUN_REPORT_DELAY)
         was_silent = self._watch.there is False
@@ -593,8 +567,8 @@ class ConntrackSync(Component):
         elif news is False:
             self._emit(events.StateSyncPeerLost(format_duration(PEER_TIMEOUT), figures.own))
             if self.is_backup:
-                await self._mark_copies(self._spec)
-        self._report_errors(figures, now)
+                await self._note_gap()
+        self._errors.poll(figures, now)
         if now >= self._next_refresh:
             await self._refresh(now)
         self._process.shorten_log()
@@ -609,20 +583,3 @@ class ConntrackSync(Component):
             self._outlook.on_refresh(self._figures.own, now)
             await self._send_own()
         self._next_refresh = now + refresh_pause(self._figures.own, kernel.shortest_timeout())
-
-    def _report_errors(self, figures: Figures, now: float) -> None:
-        before = self._reported
-        grown = (
-            figures.failed - before.failed,
-            figures.overruns - before.overruns,
-            figures.errors - before.errors,
-        )
-        if any(number > 0 for number in grown) and now - self._reported_at >= ERROR_REPORT_INTERVAL:
-            self._emit(events.StateSyncProblem(*grown))
-            self._reported, self._reported_at = figures, now
-
-
-def _tristate(known: bool | None) -> str:
-    if known is None:
-        return "unknown"
-    return "yes" if known else "no"

@@ -11,8 +11,6 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Final, final
 
-from msgspec.structs import replace
-
 from lvskeeper.core.fullnat.conntrackd import refresh_pause
 from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting, short_lived
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
@@ -67,7 +65,6 @@ class IpvsRenewal(Component):
 
     def follow_role(self, role: SyncRole) -> None:
         """Note the state of VRRP; there is no pass before the first."""
-        role = replace(role, standby=False)  # it does not change who serves
         old = self._role or role
         self._has_changed |= self._role is None or old != role
         self._has_left |= role.has_lost(old)

@@ -4,76 +4,114 @@
 """
 
 import asyncio
-import threading
+import contextlib
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable
 from itertools import takewhile
-from typing import final
+from typing import Final, final
 
-from lvskeeper.core.fullnat.conntrackd import refresh_pause
-from lvskeeper.core.fullnat.stale_copies import Finding, StaleSearch
+from lvskeeper.core.fullnat.conntrackd import Figures
+from lvskeeper.core.fullnat.renewal import Sighting
+from lvskeeper.core.fullnat.stale_copies import MARK, StaleSearch, Step, still_marked
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
-from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.tracked_connections import copies_of_peer, forget, still_unused
-from lvskeeper.kernel.conntrack.conntrackd import shortest_timeout
-from lvskeeper.kernel.conntrack.table_size import entries
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import has_connections
-from lvskeeper.typing_compat import override
 
-INTERVAL, SHARE, LONGEST_PAUSE = 1.0, 0.2, 20.0
+READ_TIMEOUT: Final = 1.0
+"""Seconds for the first reading, because the start of conntrackd waits for it."""
 
 
 @final
-class StaleCopies(Component):
-    """Makes one search whenever the director has caught up with a master."""
+class StaleCopies:
+    """Makes one search after each gap in the master's messages."""
 
-    def __init__(self, director: Director, ipvs: IpvsSync, sync: ConntrackSync) -> None:
-        super().__init__(director)
-        self._ipvs, self._sync = ipvs, sync
-        self._search = StaleSearch()
-        self._since: float | None = None
-        self._closed = threading.Event()
+    def __init__(self, ipvs: IpvsSync, spec: Callable[[], DirectorSpec]) -> None:
+        self._ipvs, self._spec = ipvs, spec
+        self.due: Final = asyncio.Event()
+        self._search: StaleSearch | None = None
+        self._marks: dict[OpenConnection, float] = {}
+        self._earlier: set[OpenConnection] = set()
+        """Open before the gap. A repeated message deletes such a copy, but not its IPVS entry."""
 
-    @override
-    def jobs(self) -> Iterator[Job]:
-        yield Job("stale copies", self._follow, INTERVAL, SHARE, LONGEST_PAUSE)
+    def stop(self) -> None:
+        """Give up the search; a thread notices that at its next entry."""
+        self._search, self._marks, self._earlier = None, {}, set()
 
-    @override
-    async def close(self) -> None:
-        self._closed.set()
+    async def note_gap(self) -> None:
+        """Begin a new search, unless there is no copy, as after a boot."""
+        self._search = search = StaleSearch()
+        copies: list[Sighting] = []
+        with contextlib.suppress(OperatorError):
+            copies = await asyncio.to_thread(_read_briefly, self._spec())
+        if copies and self._search is search:
+            self._earlier = {seen.connection for seen in copies if not seen.has_ended}
+        else:
+            self.stop()
 
-    def _is_valid(self, _item: object = None) -> bool:
-        """Return whether the search may go on; a thread asks for each entry."""
-        return self._since == self._sync.up_to_date_since and not self._closed.is_set()
+    def delays_readiness(self, now: float) -> bool:
+        """Return whether a planned move should wait for the search."""
+        return self._search is not None and self._search.delays_readiness(now)
 
-    async def _follow(self) -> None:
-        if self._sync.has_connections and (deleted := self._sync.marked.take_deleted()):
-            await self._end_in_ipvs(deleted)
-        if not self._is_valid():
-            self._search, self._since = StaleSearch(), self._sync.up_to_date_since
-        if self._since is None or time.monotonic() < self._search.due_at:
-            return
-        finding = await asyncio.to_thread(self._read_and_delete)
-        if finding.needs_pull:
-            await self._sync.pull()
-        if finding.stale:
-            await self._end_in_ipvs(takewhile(self._is_valid, finding.stale))
+    def on_poll(self, beacon: int | None, figures: Figures, now: float, *, has_peer: bool) -> bool:
+        """Advance the search; return whether to ask the master for all entries."""
+        if (search := self._search) is None:
+            return False
+        needs_pull = search.on_poll(beacon, figures, now, has_peer=has_peer)
+        if search.step in {Step.MARK, Step.DELETE}:
+            self.due.set()
+        elif search.step is Step.DONE:
+            self.stop()
+        return needs_pull
 
-    def _read_and_delete(self) -> Finding:
-        copies = list(takewhile(self._is_valid, copies_of_peer(self._director.spec)))
-        interval = refresh_pause(size := entries(), shortest_timeout())
-        finding = self._search.on_copies(
-            copies,
-            time.monotonic(),
-            refresh_interval=interval,
-            entries=size,
-            is_confirmed=self._sync.is_confirmed,
-        )
-        forget(takewhile(self._is_valid, finding.stale))
-        return finding
+    async def work(self) -> None:
+        """Mark or delete, if that is due. Raises :class:`OperatorError`, and then stays due."""
+        search = self._search
 
-    async def _end_in_ipvs(self, stale: Iterable[OpenConnection]) -> None:
-        if await asyncio.to_thread(has_connections):
-            await self._ipvs.send_to_own_kernel((), still_unused(stale))
+        def is_current(_item: object = None) -> bool:
+            return self._search is search
+
+        copies = takewhile(is_current, copies_of_peer(self._spec()))
+        if search and search.step is Step.MARK:
+            marks = await asyncio.to_thread(_mark, copies)
+            self._marks = marks if is_current() else {}
+            search.on_marked()
+        elif search and search.step is Step.DELETE:
+            stale = await asyncio.to_thread(still_marked, copies, self._marks)
+            await asyncio.to_thread(forget, takewhile(is_current, stale))
+            try:
+                await self._end_in_ipvs(takewhile(is_current, self._earlier.union(stale)))
+            finally:
+                search.on_deleted(len(stale))
+        self.due.clear()
+
+    async def _end_in_ipvs(self, connections: Iterable[OpenConnection]) -> None:
+        def find() -> list[OpenConnection]:
+            return list(still_unused(connections)) if has_connections() else []
+
+        if gone := await asyncio.to_thread(find):
+            await self._ipvs.send_to_own_kernel((), still_unused(gone))
+
+
+def _read_briefly(spec: DirectorSpec) -> list[Sighting]:
+    deadline, copies = time.monotonic() + READ_TIMEOUT, []
+    for seen in copies_of_peer(spec):
+        copies.append(seen)
+        if time.monotonic() > deadline:
+            break
+    return copies
+
+
+def _mark(copies: Iterable[Sighting]) -> dict[OpenConnection, float]:
+    marks = {}
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        for seen in copies:
+            if not seen.has_ended:
+                marks[seen.connection] = until = seen.expires_at + MARK
+                ends = seen.connection.client, seen.connection.virtual
+                conntrack.prolong(Protocol.TCP, *ends, round(until - time.monotonic()))
+    return marks

@@ -124,8 +124,7 @@ class VrrpNotifier:
             self._masters.discard(name)
         count, leads = len(self._masters), followed in self._masters
         is_alone = count >= len(self._spec.instances)
-        standby = state is State.BACKUP if name == followed else self._role.standby
-        role = SyncRole(leads, others=count > leads, alone=is_alone, masters=count, standby=standby)
+        role = SyncRole(leads, others=count > leads, alone=is_alone, masters=count)
         if followed and (name == followed or role != self._role):
             self._role = role
             self._send(role)
