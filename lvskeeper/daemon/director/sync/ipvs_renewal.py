@@ -102,9 +102,13 @@ class IpvsRenewal(Component):
         if not (self._is_needed and self._role):
             self._has_failed = False
             return
+        async with self._sync.revising[self._protocol]:
+            await self._do_what_is_due(self._role)
+
+    async def _do_what_is_due(self, role: SyncRole) -> None:
         timeouts, now = self._director.client.timeouts(), time.monotonic()
         if self._has_changed:
-            self._renewals.follow_role(now, has_left=self._has_left, is_alone=self._role.alone)
+            self._renewals.follow_role(now, has_left=self._has_left, is_alone=role.alone)
             self._has_changed = self._has_left = False
             self._is_first_pass = True
         known = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.core.ipvs.sync_messages import OpenConnection, encode_connections, encode_probe
+from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ruleset import leaves_nat_to_ipvs
 from lvskeeper.daemon.director.base.sync_file import SyncFile
@@ -53,6 +54,8 @@ class IpvsSync(Component):
         """The state of VRRP; :meth:`after_table` applies it."""
         self._seen_role, self._role_since = self.role, time.monotonic()
         self._sending = asyncio.Lock()
+        self.revising: Final = {protocol: asyncio.Lock() for protocol in Protocol}
+        """Held from a reading of conntrack to its messages, which could revive an ended entry."""
         self._own: set[SyncState] = set()
         self._index = 0
         """The index of the device on which the daemons were started."""

@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.sync.tracked_connections import copies_of_peer, f
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.ipvs.proc import has_connections
+from lvskeeper.kernel.ipvs.proc import servers_of_entries
 
 READ_TIMEOUT: Final = 1.0
 """Seconds for the first reading, because the start of conntrackd waits for it."""
@@ -82,19 +82,15 @@ class StaleCopies:
             search.on_marked()
         elif search and search.step is Step.DELETE:
             stale = await asyncio.to_thread(still_marked, copies, self._marks)
-            await asyncio.to_thread(forget, takewhile(is_current, stale))
             try:
-                await self._end_in_ipvs(takewhile(is_current, self._earlier.union(stale)))
+                async with self._ipvs.revising[Protocol.TCP]:
+                    candidates = self._earlier.union(stale)
+                    await asyncio.to_thread(forget, takewhile(is_current, stale))
+                    if gone := await asyncio.to_thread(_only_in_ipvs, candidates):
+                        await self._ipvs.send_to_own_kernel((), still_unused(gone))
             finally:
                 search.on_deleted(len(stale))
         self.due.clear()
-
-    async def _end_in_ipvs(self, connections: Iterable[OpenConnection]) -> None:
-        def find() -> list[OpenConnection]:
-            return list(still_unused(connections)) if has_connections() else []
-
-        if gone := await asyncio.to_thread(find):
-            await self._ipvs.send_to_own_kernel((), still_unused(gone))
 
 
 def _read_briefly(spec: DirectorSpec) -> list[Sighting]:
@@ -115,3 +111,10 @@ def _mark(copies: Iterable[Sighting]) -> dict[OpenConnection, float]:
                 ends = seen.connection.client, seen.connection.virtual
                 conntrack.prolong(Protocol.TCP, *ends, round(until - time.monotonic()))
     return marks
+
+
+def _only_in_ipvs(connections: Iterable[OpenConnection]) -> list[OpenConnection]:
+    """Return the connections without a conntrack entry for which IPVS has one, or may have one."""
+    if (listed := servers_of_entries(Protocol.TCP)) is not None:
+        connections = (ends for ends in connections if (ends.client, ends.virtual) in listed)
+    return list(still_unused(connections))
