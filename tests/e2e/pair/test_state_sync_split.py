@@ -25,6 +25,10 @@ def hand_over(site, instance):
     wait_until(lambda: site.pair.holders(VIPS[instance]) == [3 - number], "the VIP has moved")
 
 
+def has_beacon(site):
+    return any(site.run(number, "conntrack", "-L", "-s", "127.0.0.2") for number in (1, 2))
+
+
 @pytest.mark.parametrize("instance", VIPS)
 def test_connections_outlive_all_timeouts_after_one_instance_has_moved(tmp_path, instance):
     with SyncedPair(tmp_path) as site:
@@ -39,8 +43,10 @@ def test_connections_outlive_all_timeouts_after_one_instance_has_moved(tmp_path,
         site.start()
         with site.open_connections(KINDS, 2) as clients:
             site.knows(3 - site.active, clients)
+            wait_until(lambda: has_beacon(site), "the master of all instances sends a beacon")
             for seconds in (1.5 * TIMEOUT, 1.5 * TIMEOUT, 1):
                 hand_over(site, instance)
                 deadline = time.monotonic() + seconds
                 while time.monotonic() < deadline:
                     assert clients.survivors() == dict.fromkeys(KINDS, 2)
+            wait_until(lambda: not has_beacon(site), "neither master claims all connections")

@@ -1,4 +1,8 @@
-"""Fills conntrackd's internal cache, which holds the connections that it sends to the peer."""
+"""Fills conntrackd's internal cache, which holds the connections that it sends to the peer.
+
+conntrackd sends an entry as an update once it has had two events for it, and an update cannot
+change the translation of a stale copy. So a returning peer needs a newly filled cache.
+"""
 
 import asyncio
 from typing import Final, final
@@ -17,8 +21,10 @@ class ConntrackdCache:
     def __init__(self, process: ConntrackdProcess, young: YoungConnections) -> None:
         self._process, self._young = process, young
         self.hiding: Final = Hiding()
-        self.lacks_copies = False
-        """Whether the kernel may have entries from the peer that conntrackd would not send back."""
+        self.is_complete = False
+        """Whether conntrackd has all connections of the kernel, or their reports are under way."""
+        self.has_all_events = False
+        """False while the kernel may have entries from before state sync, which cause no events."""
         self.awaits_claim = False
         """Whether a master has skipped its listing, so that a returning peer would get nothing."""
 
@@ -31,10 +37,12 @@ class ConntrackdCache:
         is_master = part is ExchangeRole.MASTER
         async with self._young.suspended():
             if is_master and await self._young.has_hidden():
-                if is_new:
-                    await control.query(Request.FLUSH_OWN)
-                if is_new or self.lacks_copies:
-                    self._young.report_all()
+                if not (is_new or self.has_all_events):
+                    await control.query(Request.SEND_BULK)
+                    await control.figures()  # lets it empty its queue
+                await control.query(Request.FLUSH_OWN)
+                self._young.report_all()
+                self.is_complete = self.has_all_events
                 self.hiding.postpone_listing(asyncio.get_running_loop().time())
             else:
                 if knows_role or part is ExchangeRole.BACKUP:
@@ -44,11 +52,12 @@ class ConntrackdCache:
                 if is_master and not peer_serves:
                     await control.query(Request.RESYNC)
                 self.hiding.on_listing()
-        self.lacks_copies = self.awaits_claim
+                self.is_complete = not self.awaits_claim
+        self.has_all_events |= knows_role and part is ExchangeRole.BACKUP
 
     async def empty(self) -> None:
         """Forget all connections, before the kernel reports the ones that this director serves."""
-        self.awaits_claim, self.lacks_copies = False, True
+        self.awaits_claim = self.is_complete = False
         await self._process.control.query(Request.FLUSH_OWN)
 
     async def follow_hiding(self, now: float, *, lists_late: bool) -> bool:
