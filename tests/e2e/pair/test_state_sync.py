@@ -76,9 +76,11 @@ def test_talking_connections_outlive_planned_moves_and_all_timeouts_of_ipvs(
         wait_until(lambda: not site.in_ipvs(3 - active), "the renewals end", limit=ENDED_TIMEOUT)
 
 
-def copy_after(site: SyncedPair, seconds: float) -> None:
+def copy_after(site: SyncedPair, seconds: float, *, hides: bool = False) -> None:
     site.write(synced=True, copy_after=seconds)
     for daemon in site.pair.daemons.values():
+        if hides:
+            daemon.file.write_text(re.sub(r"syn_proxy.*", "", daemon.file.read_text()))
         daemon.wait_for("reload_applied", since=daemon.reload(), timeout=TIMEOUT)
     wait_until(lambda: is_ready(site), "both directors keep connections")
 
@@ -124,7 +126,7 @@ def test_only_a_settled_master_does_without_the_hold_and_no_move_shortens_a_time
         return int(words[2]) if words else 0
 
     active, mark = site.active, time.monotonic()
-    copy_after(site, 1)
+    copy_after(site, 1, hides=True)
     wait_until(lambda: not has_hold(site, active), "the master removes the hooks")
     wait_until(lambda: "expires" in site.run(active, "nft", HIDING), "it hides connections")
     assert has_hold(site, 3 - active)
@@ -170,7 +172,7 @@ def replies(site: SyncedPair, number: int, *only: str) -> set[tuple[str, ...]]:
 
 
 def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: SyncedPair) -> None:
-    copy_after(site, 30)
+    copy_after(site, 30, hides=True)
     first, ports = site.active, range(2300, 2340)
     wait_until(lambda: "expires" in site.run(first, "nft", LEASE), "connections may wait")
     for port in ports:
@@ -205,7 +207,7 @@ def test_clients_get_past_local_ports_that_the_servers_still_have(site: SyncedPa
 
     servers, ports = site.pair.lab.servers, range(2000, 2024)
     set_on_servers("rfc1337=1", "timestamps=0")  # they refuse about half of the next SYNs
-    copy_after(site, 30)
+    copy_after(site, 30, hides=True)
     wait_until(lambda: "expires" in site.run(site.active, "nft", LEASE), "connections may wait")
     for port in ports:
         for _ in servers:
@@ -332,7 +334,8 @@ def test_a_returning_peer_learns_of_the_end_of_a_young_connection(site: SyncedPa
 
 
 @pytest.mark.long
-def test_ten_handovers_cut_none_of_the_short_connections(site: SyncedPair) -> None:
+@pytest.mark.parametrize("hides", [False, True])
+def test_ten_handovers_cut_none_of_the_short_connections(site: SyncedPair, hides: bool) -> None:
     def ask_twice(vip, port):
         with connect_in(site.pair.lab.client, vip, port, TIMEOUT) as connection:
             for pause in (0.4, 0):
@@ -350,7 +353,7 @@ def test_ten_handovers_cut_none_of_the_short_connections(site: SyncedPair) -> No
             served += 1
         return served
 
-    copy_after(site, 1)
+    copy_after(site, 1, hides=hides)
     over = threading.Event()
     with ThreadPoolExecutor(8) as threads:
         clients = [

@@ -334,7 +334,6 @@ class ConntrackSync(Component):
                 self._must_switch, wanted = False, self._wanted
                 await self._process.switch_to(wanted)
                 self._spec, self._watch, self._outlook = wanted, PeerWatch(), Outlook()
-                self._cache.has_all_events &= wanted is not None
                 await self.close()
             if self._spec is None:
                 return
@@ -369,7 +368,7 @@ class ConntrackSync(Component):
 
     def _offer_beacon(self) -> None:
         """Keep a beacon exactly while conntrackd has every connection of the pair."""
-        is_complete = self._cache.is_complete and not self._role_changed
+        is_complete = not (self._role_changed or self._cache.lacks_copies)
         is_complete &= {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self._outlook.risks or ())
         is_master = self._running and self._process.part is ExchangeRole.MASTER
         if self._uses_beacon and is_master and self._is_alone and is_complete:
@@ -549,7 +548,7 @@ class ConntrackSync(Component):
         self._figures, self._figures_at = figures, now
         arrived = figures.injected + figures.updated - before.injected - before.updated
         self._received += max(arrived, 0)
-        self._cache.is_complete &= arrived <= 0  # conntrackd does not own what it receives
+        self._cache.lacks_copies |= arrived > 0
         self._receiving = arrived > BACKLOG
         if figures.overruns > before.overruns:
             self._cache.hiding.on_overrun(now)

@@ -1,8 +1,4 @@
-"""Fills conntrackd's internal cache, which holds the connections that it sends to the peer.
-
-conntrackd sends an entry as an update once it has had two events for it, and an update cannot
-change the translation of a stale copy. So a returning peer needs a newly filled cache.
-"""
+"""Fills conntrackd's internal cache, which holds the connections that it sends to the peer."""
 
 import asyncio
 from typing import Final, final
@@ -21,10 +17,8 @@ class ConntrackdCache:
     def __init__(self, process: ConntrackdProcess, young: YoungConnections) -> None:
         self._process, self._young = process, young
         self.hiding: Final = Hiding()
-        self.is_complete = False
-        """Whether conntrackd has all connections of the kernel, or their reports are under way."""
-        self.has_all_events = False
-        """False while the kernel may have entries from before state sync, which cause no events."""
+        self.lacks_copies = False
+        """Whether the kernel may have entries from the peer that conntrackd would not send back."""
         self.awaits_claim = False
         """Whether a master has skipped its listing, so that a returning peer would get nothing."""
 
@@ -37,12 +31,10 @@ class ConntrackdCache:
         is_master = part is ExchangeRole.MASTER
         async with self._young.suspended():
             if is_master and await self._young.has_hidden():
-                if not (is_new or self.has_all_events):
-                    await control.query(Request.SEND_BULK)
-                    await control.figures()  # lets it empty its queue
-                await control.query(Request.FLUSH_OWN)
-                self._young.report_all()
-                self.is_complete = self.has_all_events
+                if is_new:
+                    await control.query(Request.FLUSH_OWN)
+                if is_new or self.lacks_copies:
+                    self._young.report_all()
                 self.hiding.postpone_listing(asyncio.get_running_loop().time())
             else:
                 if knows_role or part is ExchangeRole.BACKUP:
@@ -52,12 +44,11 @@ class ConntrackdCache:
                 if is_master and not peer_serves:
                     await control.query(Request.RESYNC)
                 self.hiding.on_listing()
-                self.is_complete = not self.awaits_claim
-        self.has_all_events |= knows_role and part is ExchangeRole.BACKUP
+        self.lacks_copies = self.awaits_claim
 
     async def empty(self) -> None:
         """Forget all connections, before the kernel reports the ones that this director serves."""
-        self.awaits_claim = self.is_complete = False
+        self.awaits_claim, self.lacks_copies = False, True
         await self._process.control.query(Request.FLUSH_OWN)
 
     async def follow_hiding(self, now: float, *, lists_late: bool) -> bool:

@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.sync.tracked_connections import copies_of_peer, f
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.ipvs.proc import has_connections, servers_of_entries
+from lvskeeper.kernel.ipvs.proc import servers_of_entries
 
 READ_TIMEOUT: Final = 1.0
 """Seconds for the first reading, because the start of conntrackd waits for it."""
@@ -43,14 +43,12 @@ class StaleCopies:
         self._search, self._marks, self._earlier = None, {}, set()
 
     async def note_gap(self) -> None:
-        """Begin a new search, unless the kernel has no connection, as after a boot."""
+        """Begin a new search, unless there is no copy, as after a boot."""
         self._search = search = StaleSearch()
         copies: list[Sighting] = []
         with contextlib.suppress(OperatorError):
             copies = await asyncio.to_thread(_read_briefly, self._spec())
-        # Its own entries are no copies, but a move should wait until the transfer replaces them.
-        has_any = bool(copies) or await asyncio.to_thread(has_connections)
-        if has_any and self._search is search:
+        if copies and self._search is search:
             self._earlier = {seen.connection for seen in copies if not seen.has_ended}
         else:
             self.stop()

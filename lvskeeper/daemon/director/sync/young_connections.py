@@ -64,7 +64,7 @@ class YoungConnections(Component):
         self._sweeping = asyncio.Lock()
         self._changed = asyncio.Event()
         self._moves_until = -inf
-        self._is_suspended = False
+        self._is_suspended = self._has_syn_proxy = False
         self._text = ""
         self._search_is_due = asyncio.Event()
         self._has_missed = self._reports_all = False
@@ -77,6 +77,7 @@ class YoungConnections(Component):
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
+        self._has_syn_proxy = any(virtual.syn_proxy is not None for virtual in spec.virtual_servers)
         sync = spec.state_sync
         delay = sync.copy_after if sync and sync.tracks else 0.0
         remainder = copy_delay.render_remainder() if sync and self._text else ""
@@ -186,7 +187,7 @@ class YoungConnections(Component):
                 return 0
             if sweeps.is_late(time.monotonic()):
                 self._note_miss()
-            hides = waits and self._may_hide()
+            hides = waits and self._may_hide() and not self._has_syn_proxy
             count, has_lease = await asyncio.to_thread(_sweep, sweeps, waits=waits, hides=hides)
         if waits and not has_lease and not await asyncio.to_thread(self._table.restore):
             raise OperatorError(

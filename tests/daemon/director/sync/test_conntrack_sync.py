@@ -817,12 +817,6 @@ async def hiding_master(pair):
         yield sides
 
 
-async def report_all(side):
-    _, search = side.young.jobs()
-    await asyncio.wait_for(search.wait(), LIMIT)
-    await search.work()
-
-
 def cause_many_events(pair):
     with pair.inside(CLIENT), socket.socket(type=socket.SOCK_DGRAM) as sender:
         for port in range(1000, 1600):
@@ -857,10 +851,10 @@ def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, mo
                 os.kill(process, signal.SIGCONT if trouble == "overrun" else signal.SIGKILL)
 
             await until(lambda: not master.keeper.allows_hiding)
-            if trouble == "new peer":  # even entries without events must reach it
-                await until(lambda: pair.known("b") == len(flows))
-            await report_all(master)
-            await until(lambda: master.view.own >= len(flows))
+            if trouble != "new peer":
+                _, search = master.young.jobs()
+                await asyncio.wait_for(search.wait(), LIMIT)
+                await search.work()
             await until(lambda: pair.known("b") == len(flows))
             cache = pair.run("a", f"conntrackd -C {master.folder}/conntrackd.conf -i")
             assert (cache.count(f"dst={VIP} "), pair.entries("b", ENDED)) == (len(flows), 0)
@@ -892,30 +886,12 @@ def test_a_hiding_master_returns_the_connections_that_began_on_its_peer(pair, mo
             pair.run("b", "conntrack -F")
             sides["b"] = Side(pair, "b", copy_after=30)
 
-            await report_all(master)
+            _, search = master.young.jobs()
+            await asyncio.wait_for(search.wait(), LIMIT)
+            await search.work()
             await until(lambda: pair.known("b"))
             assert await flow.alive()
             await flow.close()
-
-    with pair.inside("a"):
-        run(work())
-
-
-def test_a_hiding_master_replaces_the_stale_copy_of_a_reused_port(pair, monkeypatch):
-    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
-    ends = f"-p tcp -s 192.0.2.99 -d {VIP} --sport 1234 --dport 1 --state ESTABLISHED -t 900"
-
-    async def work():
-        async with serving(pair), hiding_master(pair) as sides:
-            await sides["b"].stop()
-            await until(lambda: sides["a"].reported(events.StateSyncPeerLost))
-            pair.run("b", f"conntrack -I {ends} --dst-nat 203.0.113.1")
-            pair.run("a", f"conntrack -I {ends} --dst-nat 203.0.113.2")
-            pair.run("a", f"conntrack -U {ends} --mark 1")  # a second event, as behind a SYN proxy
-            sides["b"] = Side(pair, "b", copy_after=30, by_vrrp=True)
-
-            await report_all(sides["a"])
-            await until(lambda: pair.entries("b", "--reply-src 203.0.113.2"))
 
     with pair.inside("a"):
         run(work())

@@ -28,7 +28,12 @@ from lvskeeper.core.fullnat.copy_delay import HIDING, TABLE
 from lvskeeper.core.fullnat.timed_sets import MAX_ELEMENTS
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
-from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
+from lvskeeper.daemon.specs.director import (
+    DirectorSpec,
+    StateSyncSpec,
+    SynProxySpec,
+    VirtualServerSpec,
+)
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.own_entries import flow_of
@@ -60,8 +65,9 @@ class Site:
         for writer in self._writers:
             writer.transport.abort()
 
-    async def configure(self, delay):
-        await self.young.after_table(DirectorSpec(state_sync=StateSyncSpec(copy_after=delay)))
+    async def configure(self, delay, *services):
+        sync = StateSyncSpec(copy_after=delay)
+        await self.young.after_table(DirectorSpec(virtual_servers=services, state_sync=sync))
         await self.sweep()
 
     async def hide(self):
@@ -180,13 +186,18 @@ def test_a_short_connection_reports_at_most_its_beginning_and_its_end(run, repor
     run(work)
 
 
-@pytest.mark.parametrize("obstacle", ["listener", "events=2", "tcp_timeout_time_wait=121"])
+@pytest.mark.parametrize(
+    "obstacle", ["listener", "syn_proxy", "events=2", "tcp_timeout_time_wait=121"]
+)
 def test_nothing_is_hidden_beside_another_listener_or_with_other_settings(run, obstacle):
     async def work(site):
         await site.hide()
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as other:
             if obstacle == "listener":
                 other.bind((0, ONLY_DESTROY))
+            elif obstacle == "syn_proxy":
+                proxied = VirtualServerSpec("web", (), "rr", (), syn_proxy=SynProxySpec())
+                await site.configure(ENDLESS, proxied)
             else:
                 site.pair.run("a", f"sysctl -w net.netfilter.nf_conntrack_{obstacle}")
             await site.sweep()
