@@ -368,7 +368,7 @@ class ConntrackSync(Component):
 
     def _offer_beacon(self) -> None:
         """Keep a beacon exactly while conntrackd has every connection of the pair."""
-        is_complete = not (self._role_changed or self._cache.lacks_copies)
+        is_complete = self._cache.is_complete and not self._role_changed
         is_complete &= {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self._outlook.risks or ())
         is_master = self._running and self._process.part is ExchangeRole.MASTER
         if self._uses_beacon and is_master and self._is_alone and is_complete:

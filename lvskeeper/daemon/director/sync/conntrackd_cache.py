@@ -21,6 +21,13 @@ class ConntrackdCache:
         """Whether the kernel may have entries from the peer that conntrackd would not send back."""
         self.awaits_claim = False
         """Whether a master has skipped its listing, so that a returning peer would get nothing."""
+        self._is_listed = False
+        """False after mere reports: they miss entries without events, as from before state sync."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether it has all connections of the kernel, once the current reports have ended."""
+        return self._is_listed and not self.lacks_copies
 
     async def fill(self, *, is_new: bool, knows_role: bool, peer_serves: bool) -> None:
         """Reset the cache for conntrackd's role.
@@ -32,6 +39,7 @@ class ConntrackdCache:
         async with self._young.suspended():
             if is_master and await self._young.has_hidden():
                 if is_new:
+                    self._is_listed = False
                     await control.query(Request.FLUSH_OWN)
                 if is_new or self.lacks_copies:
                     self._young.report_all()
@@ -41,14 +49,16 @@ class ConntrackdCache:
                     await control.query(Request.FLUSH_OWN)
                 # Stale copies must not reach a serving peer; `OwnConnections` reports the rest.
                 self.awaits_claim = is_master and peer_serves
-                if is_master and not peer_serves:
+                self._is_listed = is_master and not peer_serves
+                if self._is_listed:
                     await control.query(Request.RESYNC)
                 self.hiding.on_listing()
         self.lacks_copies = self.awaits_claim
 
     async def empty(self) -> None:
         """Forget all connections, before the kernel reports the ones that this director serves."""
-        self.awaits_claim, self.lacks_copies = False, True
+        self.awaits_claim = self._is_listed = False
+        self.lacks_copies = True
         await self._process.control.query(Request.FLUSH_OWN)
 
     async def follow_hiding(self, now: float, *, lists_late: bool) -> bool:

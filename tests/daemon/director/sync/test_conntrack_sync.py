@@ -897,6 +897,27 @@ def test_a_hiding_master_returns_the_connections_that_began_on_its_peer(pair, mo
         run(work())
 
 
+def test_a_new_conntrackd_sends_no_beacon_before_its_postponed_listing(pair, monkeypatch):
+    monkeypatch.setattr(hiding, "RETRY_INTERVAL", 0.2)
+
+    async def work():
+        async with serving(pair), hiding_master(pair) as sides:
+            master, beacon = sides["a"], "-s 127.0.0.2"
+            master.keeper.follow_role(SyncRole(master=True, alone=True, masters=1))
+            await master.configure(spec("a", copy_after=20, by_vrrp=True))
+            _, search = master.young.jobs()
+            await asyncio.wait_for(search.wait(), LIMIT)
+            await search.work()
+            await until(lambda: master.view.keeps)
+            assert not pair.entries("a", beacon)
+
+            pair.run("a", f"conntrack -D {ENDED}")
+            await until(lambda: pair.entries("b", beacon))
+
+    with pair.inside("a"):
+        run(work())
+
+
 def test_the_copy_of_an_ended_connection_does_not_count_as_hidden(pair):
     async def work():
         async with serving(pair) as servers, hiding_master(pair) as sides:
