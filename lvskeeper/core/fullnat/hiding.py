@@ -5,8 +5,9 @@ So conntrackd must not list the kernel's table meanwhile: it would keep that ent
 each refresh would replace the peer's copy of a later connection from the same port. A listing waits
 until these entries are gone; where it is urgent, the daemon has the kernel report all others.
 
-Nothing is hidden beside a SYN proxy. Its connections cause two events, so conntrackd sends them as
-updates until its next listing, and an update keeps the server of a stale copy from the same port.
+Nothing is hidden beside a SYN proxy, UDP or SCTP. Their connections cause several events, so
+conntrackd sends them as updates until its next listing, and an update keeps the server of a stale
+copy from the same port.
 """
 
 from math import inf

@@ -80,7 +80,8 @@ def copy_after(site: SyncedPair, seconds: float, *, hides: bool = False) -> None
     site.write(synced=True, copy_after=seconds)
     for daemon in site.pair.daemons.values():
         if hides:
-            daemon.file.write_text(re.sub(r"syn_proxy.*", "", daemon.file.read_text()))
+            only_tcp = daemon.file.read_text().replace("protocol UDP", "protocol TCP")
+            daemon.file.write_text(re.sub(r"syn_proxy.*", "", only_tcp))
         daemon.wait_for("reload_applied", since=daemon.reload(), timeout=TIMEOUT)
     wait_until(lambda: is_ready(site), "both directors keep connections")
 

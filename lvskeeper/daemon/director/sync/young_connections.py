@@ -19,9 +19,9 @@ from lvskeeper.core.fullnat import copy_delay
 from lvskeeper.core.fullnat.copy_delay import Sweeps
 from lvskeeper.core.fullnat.hiding import MAX_TIME_WAIT
 from lvskeeper.core.fullnat.timed_sets import ALIVE, CLOCK_TOLERANCE
-from lvskeeper.core.ipvs.types import DestKey, Forward, Protocol
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.labels import LabelledEntry, Labels, paced
@@ -64,7 +64,7 @@ class YoungConnections(Component):
         self._sweeping = asyncio.Lock()
         self._changed = asyncio.Event()
         self._moves_until = -inf
-        self._is_suspended = self._has_syn_proxy = False
+        self._is_suspended = self._needs_listing = False
         self._text = ""
         self._search_is_due = asyncio.Event()
         self._has_missed = self._reports_all = False
@@ -77,7 +77,7 @@ class YoungConnections(Component):
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
-        self._has_syn_proxy = any(virtual.syn_proxy is not None for virtual in spec.virtual_servers)
+        self._needs_listing = any(map(_reports_twice, spec.virtual_servers))
         sync = spec.state_sync
         delay = sync.copy_after if sync and sync.tracks else 0.0
         remainder = copy_delay.render_remainder() if sync and self._text else ""
@@ -187,7 +187,7 @@ class YoungConnections(Component):
                 return 0
             if sweeps.is_late(time.monotonic()):
                 self._note_miss()
-            hides = waits and self._may_hide() and not self._has_syn_proxy
+            hides = waits and self._may_hide() and not self._needs_listing
             count, has_lease = await asyncio.to_thread(_sweep, sweeps, waits=waits, hides=hides)
         if waits and not has_lease and not await asyncio.to_thread(self._table.restore):
             raise OperatorError(
@@ -212,6 +212,13 @@ class YoungConnections(Component):
             self._search_is_due.set()
             raise
         self._has_missed &= self._search_is_due.is_set()
+
+
+def _reports_twice(virtual: VirtualServerSpec) -> bool:
+    """Return whether its copied connections may cause several events before their end."""
+    is_tcp = all(key.protocol is Protocol.TCP and not key.fwmark for key in virtual.keys)
+    has_copies = any(server.forward in TRANSLATING for server in virtual.servers)
+    return virtual.syn_proxy is not None or (has_copies and not is_tcp)
 
 
 def _exempt_servers(spec: DirectorSpec) -> set[DestKey]:

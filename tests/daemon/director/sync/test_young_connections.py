@@ -26,10 +26,11 @@ from support.waiting import until, wait_until
 
 from lvskeeper.core.fullnat.copy_delay import HIDING, TABLE
 from lvskeeper.core.fullnat.timed_sets import MAX_ELEMENTS
-from lvskeeper.core.ipvs.types import Family
+from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
+    RealServerSpec,
     StateSyncSpec,
     SynProxySpec,
     VirtualServerSpec,
@@ -46,6 +47,12 @@ SHORT, ENDLESS = 0.5, 30
 """Delays. No test lasts for the long one, so load cannot make a connection old."""
 MARK = 8
 EVERY_EVENT, ONLY_DESTROY = 7, 4
+BY_NAT = (RealServerSpec(bytes((10, 0, 0, 2)), 0, Forward.NAT),)
+NEED_LISTING = {
+    "syn_proxy": VirtualServerSpec("", (), "rr", (), syn_proxy=SynProxySpec()),
+    "UDP": VirtualServerSpec("", (ServiceKey(Family.INET, Protocol.UDP),), "rr", BY_NAT),
+    "mark": VirtualServerSpec("", (ServiceKey(Family.INET, Protocol.TCP, fwmark=1),), "rr", BY_NAT),
+}
 
 
 class Site:
@@ -187,7 +194,7 @@ def test_a_short_connection_reports_at_most_its_beginning_and_its_end(run, repor
 
 
 @pytest.mark.parametrize(
-    "obstacle", ["listener", "syn_proxy", "events=2", "tcp_timeout_time_wait=121"]
+    "obstacle", ["listener", *NEED_LISTING, "events=2", "tcp_timeout_time_wait=121"]
 )
 def test_nothing_is_hidden_beside_another_listener_or_with_other_settings(run, obstacle):
     async def work(site):
@@ -195,9 +202,8 @@ def test_nothing_is_hidden_beside_another_listener_or_with_other_settings(run, o
         with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as other:
             if obstacle == "listener":
                 other.bind((0, ONLY_DESTROY))
-            elif obstacle == "syn_proxy":
-                proxied = VirtualServerSpec("web", (), "rr", (), syn_proxy=SynProxySpec())
-                await site.configure(ENDLESS, proxied)
+            elif obstacle in NEED_LISTING:
+                await site.configure(ENDLESS, NEED_LISTING[obstacle])
             else:
                 site.pair.run("a", f"sysctl -w net.netfilter.nf_conntrack_{obstacle}")
             await site.sweep()
