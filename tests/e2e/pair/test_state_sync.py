@@ -206,8 +206,8 @@ def test_clients_get_past_local_ports_that_the_servers_still_have(site: SyncedPa
         for server in servers:
             server.run(["sysctl", "-w", *(f"net.ipv4.tcp_{setting}" for setting in settings)])
 
-    servers, ports = site.pair.lab.servers, range(2000, 2024)
-    set_on_servers("rfc1337=1", "timestamps=0")  # they refuse about half of the next SYNs
+    servers, ports = site.pair.lab.servers, range(2000, 2080)
+    set_on_servers("rfc1337=1", "timestamps=0")  # they refuse some of the next SYNs, by chance
     copy_after(site, 30, hides=True)
     wait_until(lambda: "expires" in site.run(site.active, "nft", LEASE), "connections may wait")
     for port in ports:
@@ -215,7 +215,7 @@ def test_clients_get_past_local_ports_that_the_servers_still_have(site: SyncedPa
             ask_from(site, port, 80)
     hand_over(site)
     with ThreadPoolExecutor(len(ports)) as pool:
-        list(pool.map(lambda port: ask_from(site, port, 80 if port % 2 else PERSISTENT), ports))
+        list(pool.map(lambda port: ask_from(site, port, PERSISTENT if port % 8 else 80), ports))
     assert reserved_ports(site, site.active) & set(ports)
     backup = 3 - site.move()
     wait_until(lambda: not reserved_ports(site, backup), "a backup has no reservations")
