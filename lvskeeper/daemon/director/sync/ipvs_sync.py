@@ -55,7 +55,7 @@ class IpvsSync(Component):
         self._seen_role, self._role_since = self.role, time.monotonic()
         self._sending = asyncio.Lock()
         self.revising: Final = {protocol: asyncio.Lock() for protocol in Protocol}
-        """Held from a reading of conntrack to its messages, which could revive an ended entry."""
+        """Keeps a renewal from reviving an entry that was ended after its reading of conntrack."""
         self._own: set[SyncState] = set()
         self._index = 0
         """The index of the device on which the daemons were started."""

@@ -69,7 +69,7 @@ class StaleCopies:
         return needs_pull
 
     async def work(self) -> None:
-        """Mark or delete, if that is due. Raises :class:`OperatorError`, and then stays due."""
+        """Mark or delete when due. Raises :class:`OperatorError`; a failed deletion is given up."""
         search = self._search
 
         def is_current(_item: object = None) -> bool:
