@@ -131,7 +131,11 @@ class Renewals:
         """Make a pass due; with *has_left*, the peer may now serve this director's connections."""
         self._passed_at, self._role_since, self._is_alone = -inf, now, is_alone
         if has_left:
-            self._adoptions, self._has_served = ADOPTING_PASSES, True
+            self.adopt()
+
+    def adopt(self) -> None:
+        """Expect copies in the place of this director's own entries during the next passes."""
+        self._adoptions, self._has_served = ADOPTING_PASSES, True
 
     def is_due(self, timeout: float, now: float) -> bool:
         """Return whether to make a pass; *timeout* is IPVS's for an open connection."""

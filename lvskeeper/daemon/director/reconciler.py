@@ -60,6 +60,7 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.lost_copies import LostCopies
 from lvskeeper.daemon.director.sync.orphaned_flows import OrphanedFlows
 from lvskeeper.daemon.director.sync.own_connections import OwnConnections
+from lvskeeper.daemon.director.sync.second_master import SecondMaster
 from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import Mail, SyncRole
@@ -169,6 +170,9 @@ class Reconciler:
         )
         self._hold_hooks = HoldHooks(self, self.nft_ruleset)
         self._stuck_handshakes = StuckHandshakes(self)
+        self._second_master = SecondMaster(
+            self, self.state_sync, self._renewals, self._stuck_handshakes
+        )
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -187,6 +191,7 @@ class Reconciler:
             self.young,
             self._hold_hooks,
             self._stuck_handshakes,
+            self._second_master,
             LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync),
             OwnConnections(self, lambda: self._ipvs_sync.role, self.state_sync),
             OrphanedFlows(self, lambda: self._ipvs_sync.role),
@@ -482,6 +487,7 @@ class Reconciler:
             self._stuck_handshakes.follow_take_over()
         self._ipvs_sync.role = role
         self._hold_hooks.follow_role(role)
+        self._second_master.follow_role(role)
         for renewal in self._renewals:
             renewal.follow_role(role)
         self.state_sync.follow_role(role)

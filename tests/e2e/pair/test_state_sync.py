@@ -18,6 +18,7 @@ from support.daemon.commands import command
 
 from lvskeeper.cli.client import Client
 from lvskeeper.core.fullnat.conntrackd import MIN_REFRESH_INTERVAL
+from lvskeeper.core.fullnat.second_master import SETTLING_TIME
 from lvskeeper.kernel.conntrack.deleted_copies import DeletedCopies
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST
 from lvskeeper.lab import warm
@@ -188,6 +189,36 @@ def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: Sy
     wait_until(lambda: wanted <= replies(site, first, *OPEN), "the copies have the master's ports")
     wait_until(lambda: is_ready(site), "both directors keep connections")
     hand_over(site)
+    for client in clients:
+        ask_once(client)
+    copy_after(site, 0)
+
+
+@pytest.mark.long
+def test_a_master_whose_links_fail_in_silence_gets_the_connections_of_its_peer(site) -> None:
+    copy_after(site, 5, hides=True)
+    if site.active != 1:  # the stronger director stays master
+        hand_over(site)
+    ports, settled_at = range(2500, 2540), time.monotonic() + SETTLING_TIME
+    wait_until(lambda: "expires" in site.run(1, "nft", LEASE), "connections may wait")
+    for port in ports:
+        ask_from(site, port, 80)
+    ended = replies(site, 1, "--state", "TIME_WAIT")
+    wait_until(lambda: time.monotonic() > settled_at, "the take-over has ended")
+    site.pair.lab.cut(1, seen=False)
+    site.taken_by(2)
+    clients = [connect_from(site, port, PERSISTENT) for port in ports]
+    wanted = replies(site, 2, "--dport", str(PERSISTENT), *OPEN)
+    assert wanted & ended
+    wait_until(lambda: wanted <= replies(site, 1, *OPEN), "the copies have the peer's ports")
+    assert site.pair.holders(VIP4) == [1, 2]
+    site.pair.lab.mend(1)
+    site.served_by(1)
+    wait_until(
+        lambda: wanted <= replies(site, 2, *OPEN, "--dst-nat"),
+        "the master sends them as its own",
+        limit=ENDED_TIMEOUT,
+    )
     for client in clients:
         ask_once(client)
     copy_after(site, 0)

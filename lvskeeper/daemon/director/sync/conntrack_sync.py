@@ -114,7 +114,7 @@ class ConntrackSync(Component):
         self._stale = StaleCopies(ipvs, lambda: self._applied)
         self._ended = EndedConnections()
         self._leftovers, self._awaits_renewal = LeftoverEntries(), awaits_renewal
-        self._received = 0
+        self.received = 0
         """Entries and their changes that have come from the peer."""
         self._receiving = False
         """Whether more than BACKLOG entries arrived between the last two polls."""
@@ -139,6 +139,11 @@ class ConntrackSync(Component):
     def is_drained(self) -> bool:
         """Whether the peer is there, and has confirmed all but the latest messages."""
         return bool(self._watch.there) and self._figures.unconfirmed <= BACKLOG
+
+    @property
+    def has_lost_peer(self) -> bool:
+        """Whether the peer's conntrackd has been silent for ``PEER_TIMEOUT``."""
+        return self._watch.there is False
 
     @property
     def awaits_claim(self) -> bool:
@@ -258,7 +263,7 @@ class ConntrackSync(Component):
             return 0  # the others are short connections of its own
         own = 0 if self._active is False else self._figures.own
         return max(
-            min(entries() - own - self._sentinel.placed - self._beacon.placed, self._received), 0
+            min(entries() - own - self._sentinel.placed - self._beacon.placed, self.received), 0
         )
 
     def follow_role(self, role: SyncRole) -> None:
@@ -287,6 +292,10 @@ class ConntrackSync(Component):
             self._leftovers.follow_role(is_backup=not (active or others))
             self._new_role.set()
             self._free_ports()
+
+    def follow_take_over(self) -> None:
+        """Make the peer's connections this master's own, although its role has not changed."""
+        self._role_changed |= self._cache.lacks_copies
 
     def _note_reassignment(self, delay: float = 0) -> None:
         self.reassigned_at = asyncio.get_running_loop().time() + delay
@@ -339,7 +348,7 @@ class ConntrackSync(Component):
                 return
             now = asyncio.get_running_loop().time()
             self._holds.poll(now)
-            received = self._received
+            received = self.received
             try:
                 if not self._running and now >= self._process.next_try:
                     await self._come_up(self._spec)
@@ -351,7 +360,7 @@ class ConntrackSync(Component):
                     if await self._cache.follow_hiding(now, lists_late=self._lists_late):
                         await self._register_own()
                     await self._follow_leftovers(self._spec, now)
-                    if self._received != received:
+                    if self.received != received:
                         self._free_ports()
             except (OperatorError, OSError) as error:
                 self._process.lose(for_operator(error), now)
@@ -378,7 +387,7 @@ class ConntrackSync(Component):
 
     def _take_beacon(self) -> int | None:
         beacon = self._beacon.take() if self._uses_beacon and self.is_backup else None
-        self._received -= beacon is not None
+        self.received -= beacon is not None
         return beacon
 
     async def _note_gap(self) -> None:
@@ -391,10 +400,10 @@ class ConntrackSync(Component):
         if self._stale.on_poll(beacon, self._figures, now, has_peer=bool(self._watch.there)):
             await self._process.control.query(Request.PULL_FROM_PEER)
 
-    async def pull(self) -> None:
+    async def pull(self, *, even_if_alone: bool = False) -> None:
         """Ask the peer for all its connections. :meth:`poll` reports a failed conntrackd."""
         async with self._polling:
-            if self._running and not self._is_alone:
+            if self._running and (even_if_alone or not self._is_alone):
                 with contextlib.suppress(OperatorError, OSError):
                     await self._process.control.query(Request.PULL_FROM_PEER)
 
@@ -479,7 +488,7 @@ class ConntrackSync(Component):
             await self._note_gap()
         self._figures = await self._process.start(spec, self._part(spec))
         self._errors.count_from(self._figures)
-        self._received += self._figures.injected + self._figures.updated
+        self.received += self._figures.injected + self._figures.updated
         await self._register_own(is_new=True)
         # Request what the peer sent while this conntrackd was not running.
         await self._process.control.query(Request.PULL_FROM_PEER)
@@ -547,14 +556,14 @@ class ConntrackSync(Component):
         figures = replace(figures, own=max(figures.own - self._beacon.placed, 0))
         self._figures, self._figures_at = figures, now
         arrived = figures.injected + figures.updated - before.injected - before.updated
-        self._received += max(arrived, 0)
+        self.received += max(arrived, 0)
         self._cache.lacks_copies |= arrived > 0
         self._receiving = arrived > BACKLOG
         if figures.overruns > before.overruns:
             self._cache.hiding.on_overrun(now)
             if self._process.part is ExchangeRole.MASTER:
                 self._note_reassignment(OVERRUN_REPORT_DELAY)
-        was_silent = self._watch.there is False
+        was_silent = self.has_lost_peer
         news = self._watch.on_figures(figures, now)
         if news is True:
             self._emit(events.StateSyncPeerFound(figures.own))

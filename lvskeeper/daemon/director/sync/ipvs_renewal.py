@@ -60,7 +60,7 @@ class IpvsRenewal(Component):
         self._has_changed = self._has_left = False
         """What has happened to the role since the last pass began."""
         self._is_needed = self._has_failed = False
-        self._is_first_pass = False
+        self._is_first_pass = self._must_adopt = False
         self._closed = threading.Event()
 
     def follow_role(self, role: SyncRole) -> None:
@@ -69,6 +69,14 @@ class IpvsRenewal(Component):
         self._has_changed |= self._role is None or old != role
         self._has_left |= role.has_lost(old)
         self._role = role
+
+    def follow_take_over(self) -> None:
+        """Make the first pass of a new master, although the role has not changed."""
+        self._has_changed = True
+
+    def adopt_copies(self) -> None:
+        """Note that copies may have replaced this director's entries without a change of role."""
+        self._must_adopt = True
 
     @property
     def is_behind_role(self) -> bool:
@@ -111,6 +119,9 @@ class IpvsRenewal(Component):
             self._renewals.follow_role(now, has_left=self._has_left, is_alone=role.alone)
             self._has_changed = self._has_left = False
             self._is_first_pass = True
+        if self._must_adopt:
+            self._must_adopt = False
+            self._renewals.adopt()
         known = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
         timeout = known.get(self._protocol, SCTP_TIMEOUT)
         if self._has_failed or self._renewals.is_due(timeout, now):

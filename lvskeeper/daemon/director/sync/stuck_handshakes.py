@@ -31,7 +31,7 @@ class StuckHandshakes(Component):
         self._due = asyncio.Event()
 
     def follow_take_over(self) -> None:
-        """Note that this director has become master of an instance."""
+        """Note that this director may have begun to serve in the place of its peer."""
         self._until = time.monotonic() + TIME_WAIT
         self._due.set()
 
