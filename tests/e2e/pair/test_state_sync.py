@@ -19,6 +19,8 @@ from support.daemon.commands import command
 from lvskeeper.cli.client import Client
 from lvskeeper.core.fullnat.conntrackd import MIN_REFRESH_INTERVAL
 from lvskeeper.core.fullnat.second_master import SETTLING_TIME
+from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.deleted_copies import DeletedCopies
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST
 from lvskeeper.lab import warm
@@ -194,6 +196,31 @@ def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: Sy
     copy_after(site, 0)
 
 
+def ports_of_copies() -> set[int]:
+    with contextlib.closing(ConntrackClient()) as conntrack:
+        return {entry.ends[0].port for entry in conntrack.translated(Protocol.TCP, is_copy=True)}
+
+
+@pytest.mark.long
+def test_a_master_that_gives_way_waits_for_the_sync_link(site: SyncedPair) -> None:
+    if site.active != 1:
+        hand_over(site)
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    mark, weaker = time.monotonic(), site.pair.daemons[2]
+    for number in site.pair.daemons:
+        site.run(number, "nft", SILENCE.replace("output", "input"))
+    site.pair.lab.cut(1, seen=False)
+    weaker.wait_for("state_sync_hold_ended", since=mark, timeout=TIMEOUT)
+    client = connect_from(site, 2600, 80)
+    site.pair.lab.mend(1)
+    site.served_by(1)
+    for number in site.pair.daemons:
+        site.run(number, "nft", "delete table inet silence")
+    master = site.pair.lab.directors[0].name
+    wait_until(lambda: 2600 in inside(master, ports_of_copies), "the master has it", limit=TIMEOUT)
+    client.close()
+
+
 @pytest.mark.long
 def test_a_master_whose_links_fail_in_silence_gets_the_connections_of_its_peer(site) -> None:
     copy_after(site, 5, hides=True)
@@ -215,7 +242,7 @@ def test_a_master_whose_links_fail_in_silence_gets_the_connections_of_its_peer(s
     site.pair.lab.mend(1)
     site.served_by(1)
     wait_until(
-        lambda: wanted <= replies(site, 2, *OPEN, "--dst-nat"),
+        lambda: set(ports) <= inside(site.pair.lab.directors[1].name, ports_of_copies),
         "the master sends them as its own",
         limit=ENDED_TIMEOUT,
     )

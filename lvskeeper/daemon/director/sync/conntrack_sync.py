@@ -35,6 +35,7 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
 )
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.director.sync.last_transfer import LastTransfer
 from lvskeeper.daemon.director.sync.leftover_entries import LeftoverEntries
 from lvskeeper.daemon.director.sync.stale_copies import StaleCopies
 from lvskeeper.daemon.director.sync.sync_reports import ErrorReport, describe_risks, full_report
@@ -89,6 +90,7 @@ class ConntrackSync(Component):
         self._holds = TakeoverHoldReport(self._emit, held)
         self._process = ConntrackdProcess(self._emit, director.run_dir, start, spare_dir)
         self._cache = ConntrackdCache(self._process, young)
+        self._last_transfer = LastTransfer(self._process)
         self._errors = ErrorReport(self._emit)
         self._polling = asyncio.Lock()
         self._spec: StateSyncSpec | None = None
@@ -499,6 +501,10 @@ class ConntrackSync(Component):
             # The peer holds their packets meanwhile. A failure must not delay the change.
             with contextlib.suppress(OperatorError):
                 await self._young.copy_all()
+            if not spec.external and await self._last_transfer.delays_restart(
+                self._role_since, now
+            ):
+                return
         if spec.external:
             self._process.part = part
             # An external conntrackd has the administrator's filter, so the only way to stop it from
@@ -559,6 +565,8 @@ class ConntrackSync(Component):
         self.received += max(arrived, 0)
         self._cache.lacks_copies |= arrived > 0
         self._receiving = arrived > BACKLOG
+        if not self.is_backup:
+            self._last_transfer.on_figures(figures, now)
         if figures.overruns > before.overruns:
             self._cache.hiding.on_overrun(now)
             if self._process.part is ExchangeRole.MASTER:

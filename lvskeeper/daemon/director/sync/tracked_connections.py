@@ -25,7 +25,7 @@ def sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> I
     """Yield the connections through the services with NAT or FULLNAT. It walks the whole table."""
     services = ServiceLookup(spec)
     with contextlib.closing(ConntrackClient()) as conntrack:
-        for entry in conntrack.translated(protocol, only_copies=only_copies):
+        for entry in conntrack.translated(protocol, is_copy=only_copies or None):
             connection = services.connection(protocol, *entry.ends)
             if connection is not None and connection.forward in TRANSLATING:
                 expires_at = time.monotonic() + entry.timeout
