@@ -133,6 +133,10 @@ class Renewals:
         if has_left:
             self.adopt()
 
+    def restart_silence(self, now: float) -> None:
+        """Count the silence of all connections from *now*, as after a move."""
+        self._role_since = now
+
     def adopt(self) -> None:
         """Expect copies in the place of this director's own entries during the next passes."""
         self._adoptions, self._has_served = ADOPTING_PASSES, True

@@ -28,6 +28,8 @@ class Signs(NamedTuple):
     """The servers may refuse local ports that only the peer knows."""
     has_left: bool = False
     """It has stopped sending, so its connections are this director's."""
+    is_master: bool = False
+    """It still sends, so it may get the packets of connections that look silent here."""
 
 
 @final
@@ -59,4 +61,5 @@ class SecondMasterWatch:
             self._idle_at = None
         if has_left := now >= self._leaves_at:
             self._leaves_at = inf
-        return Signs(has_sent, may_serve, has_sent or has_changed or has_left, has_left)
+        may_have_served = has_sent or has_changed or has_left
+        return Signs(has_sent, may_serve, may_have_served, has_left, self._leaves_at < inf)

@@ -220,21 +220,17 @@ class ConntrackClient:
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 
-    def translated(self, protocol: Protocol, *, is_copy: bool | None) -> Iterator[Translated]:
-        """Yield the translated entries, except unfinished handshakes. It walks the whole table.
-
-        *is_copy* selects the copies or the others; ``None`` selects all.
-        """
+    def translated(self, protocol: Protocol, *, only_copies: bool) -> Iterator[Translated]:
+        """Yield the translated entries, except unfinished handshakes. It walks the whole table."""
         number = attribute(TUPLE_PROTOCOL | NESTED, attribute(PROTOCOL_NUMBER, bytes((protocol,))))
         flags = attribute(FILTER_ORIGINAL_FLAGS, pack("=I", FILTER_PROTOCOL))
         only = attribute(TUPLE_ORIGINAL | NESTED, number) + attribute(FILTER | NESTED, flags)
-        if is_copy is not None:
-            only += status_filter(DESTINATION_NAT if is_copy else 0, DESTINATION_NAT)
+        only += WITH_DESTINATION_NAT if only_copies else b""
         try:
             for family in Family:
                 for found in self.dump(only, family):
                     entry = _read_translated(found, family, protocol)
-                    if entry and is_copy in {None, entry.is_copy}:
+                    if entry and (entry.is_copy or not only_copies):
                         yield entry
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)

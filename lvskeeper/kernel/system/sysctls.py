@@ -137,6 +137,7 @@ TEMPLATES: Final = Requirement(
 
 LOOSE: Final = "net/netfilter/nf_conntrack_tcp_loose"
 EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
+ESTABLISHED: Final = "net/netfilter/nf_conntrack_tcp_timeout_established"
 TIME_WAIT: Final = "net/netfilter/nf_conntrack_tcp_timeout_time_wait"
 
 

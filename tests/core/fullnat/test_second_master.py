@@ -27,6 +27,7 @@ def test_a_peer_is_master_until_it_misses_a_refresh():
         "may_serve": [30, 31, 32, 33, 70, 71, 72, 73],
         "may_have_served": [30, 70, 130],
         "has_left": [130],
+        "is_master": list(range(30, 130)),
     }
 
 

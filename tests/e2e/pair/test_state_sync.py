@@ -198,27 +198,39 @@ def test_an_ended_connection_that_only_the_backup_knows_changes_no_copy(site: Sy
 
 def ports_of_copies() -> set[int]:
     with contextlib.closing(ConntrackClient()) as conntrack:
-        return {entry.ends[0].port for entry in conntrack.translated(Protocol.TCP, is_copy=True)}
+        return {
+            entry.ends[0].port for entry in conntrack.translated(Protocol.TCP, only_copies=True)
+        }
 
 
 @pytest.mark.long
-def test_a_master_that_gives_way_waits_for_the_sync_link(site: SyncedPair) -> None:
-    if site.active != 1:
-        hand_over(site)
+@pytest.mark.parametrize("serving", [1, 2])
+def test_a_director_that_was_cut_off_wins_with_all_connections(site, serving) -> None:
+    def copies():
+        return inside(site.pair.lab.directors[0].name, ports_of_copies)
+
+    def has_outlasted_timeouts():
+        assert clients.survivors() == {"chatty": 2}
+        return time.monotonic() > mark + 2 * SHORT
+
     wait_until(lambda: is_ready(site), "both directors keep connections")
-    mark, weaker = time.monotonic(), site.pair.daemons[2]
-    for number in site.pair.daemons:
-        site.run(number, "nft", SILENCE.replace("output", "input"))
-    site.pair.lab.cut(1, seen=False)
-    weaker.wait_for("state_sync_hold_ended", since=mark, timeout=TIMEOUT)
-    client = connect_from(site, 2600, 80)
-    site.pair.lab.mend(1)
-    site.served_by(1)
-    for number in site.pair.daemons:
-        site.run(number, "nft", "delete table inet silence")
-    master = site.pair.lab.directors[0].name
-    wait_until(lambda: 2600 in inside(master, ports_of_copies), "the master has it", limit=TIMEOUT)
-    client.close()
+    with site.ipvs_timeouts(SHORT), site.open_connections(["chatty"], 2) as clients:
+        for _ in range(2 if site.active == serving else 1):
+            hand_over(site)
+            wait_until(lambda: is_ready(site), "both directors keep connections")
+        for number in site.pair.daemons:
+            site.run(number, "nft", SILENCE.replace("output", "input"))
+        site.pair.lab.cut(1, seen=False)
+        mark = time.monotonic()
+        wait_until(has_outlasted_timeouts, "the peer serves for two timeouts of IPVS")
+        assert len(replies(site, 1, "-d", VIP4, *OPEN)) >= 2
+        with connect_from(site, 2600 + serving, 80):
+            site.pair.lab.mend(1)
+            site.served_by(1)
+            for number in site.pair.daemons:  # the sync link returns last
+                site.run(number, "nft", "delete table inet silence")
+            wait_until(lambda: 2600 + serving in copies(), "it gets the new one", limit=TIMEOUT)
+        assert clients.survivors() == {"chatty": 2}
 
 
 @pytest.mark.long

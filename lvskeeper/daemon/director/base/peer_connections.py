@@ -7,15 +7,12 @@ IPVS alone its server would look drained.
 import contextlib
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Final
 
 from lvskeeper.core.ipvs.overrides import Subject
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient, Tracked
-from lvskeeper.kernel.system.sysctls import read_number
-
-_ESTABLISHED: Final = "net/netfilter/nf_conntrack_tcp_timeout_established"
+from lvskeeper.kernel.system.sysctls import ESTABLISHED, read_number
 
 
 def count_tracked(
@@ -26,7 +23,7 @@ def count_tracked(
     As in IPVS, TCP connections that have been idle for *idle_limit* seconds do not count. Most of
     them are synced copies whose end this director missed, and they would stay for days.
     """
-    silent = range(idle_limit + 1, (read_number(_ESTABLISHED) or 0) - idle_limit)
+    silent = range(idle_limit + 1, (read_number(ESTABLISHED) or 0) - idle_limit)
     entries: dict[bytes, Counter[tuple[int, DestKey, int]]] = {}
     found: Counter[Subject] = Counter()
     with contextlib.closing(ConntrackClient()) as conntrack:

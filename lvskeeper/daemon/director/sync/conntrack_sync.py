@@ -21,6 +21,7 @@ from lvskeeper.core.fullnat.conntrackd import (
 )
 from lvskeeper.core.fullnat.hiding import OVERRUN_REPORT_DELAY
 from lvskeeper.core.fullnat.ownership import Split
+from lvskeeper.core.fullnat.peer_silence import PeerSilence
 from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -35,7 +36,6 @@ from lvskeeper.daemon.director.sync.conntrackd_process import (
 )
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-from lvskeeper.daemon.director.sync.last_transfer import LastTransfer
 from lvskeeper.daemon.director.sync.leftover_entries import LeftoverEntries
 from lvskeeper.daemon.director.sync.stale_copies import StaleCopies
 from lvskeeper.daemon.director.sync.sync_reports import ErrorReport, describe_risks, full_report
@@ -90,7 +90,7 @@ class ConntrackSync(Component):
         self._holds = TakeoverHoldReport(self._emit, held)
         self._process = ConntrackdProcess(self._emit, director.run_dir, start, spare_dir)
         self._cache = ConntrackdCache(self._process, young)
-        self._last_transfer = LastTransfer(self._process)
+        self.silence: Final = PeerSilence()
         self._errors = ErrorReport(self._emit)
         self._polling = asyncio.Lock()
         self._spec: StateSyncSpec | None = None
@@ -501,9 +501,9 @@ class ConntrackSync(Component):
             # The peer holds their packets meanwhile. A failure must not delay the change.
             with contextlib.suppress(OperatorError):
                 await self._young.copy_all()
-            if not spec.external and await self._last_transfer.delays_restart(
-                self._role_since, now
-            ):
+            if not spec.external and self.silence.owes_transfer(self._role_since, now):
+                if self.silence.take_transfer():
+                    await self._process.control.query(Request.SEND_BULK)
                 return
         if spec.external:
             self._process.part = part
@@ -565,8 +565,7 @@ class ConntrackSync(Component):
         self.received += max(arrived, 0)
         self._cache.lacks_copies |= arrived > 0
         self._receiving = arrived > BACKLOG
-        if not self.is_backup:
-            self._last_transfer.on_figures(figures, now)
+        self.silence.on_poll(now, has_packets=figures.received > before.received)
         if figures.overruns > before.overruns:
             self._cache.hiding.on_overrun(now)
             if self._process.part is ExchangeRole.MASTER:

@@ -74,6 +74,10 @@ class IpvsRenewal(Component):
         """Make the first pass of a new master, although the role has not changed."""
         self._has_changed = True
 
+    def restart_silence(self) -> None:
+        """Note that the peer may have got the packets until now."""
+        self._renewals.restart_silence(time.monotonic())
+
     def adopt_copies(self) -> None:
         """Note that copies may have replaced this director's entries without a change of role."""
         self._must_adopt = True

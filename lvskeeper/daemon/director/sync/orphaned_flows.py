@@ -97,7 +97,7 @@ def _find_copies(spec: DirectorSpec) -> set[_Path]:
     if not any(key.fwmark or key.protocol is Protocol.UDP for key in keys):
         return set()
     with contextlib.closing(ConntrackClient()) as conntrack:
-        ends = {entry.ends[1:] for entry in conntrack.translated(Protocol.UDP, is_copy=True)}
+        ends = {entry.ends[1:] for entry in conntrack.translated(Protocol.UDP, only_copies=True)}
     services, paths = ServiceLookup(spec), set()
     for virtual, server in ends:
         # By address and port, it also finds a server that the file no longer names.

@@ -3,9 +3,10 @@
 :mod:`lvskeeper.core.fullnat.second_master` has the reasons.
 """
 
+import asyncio
 import time
 from collections.abc import Iterable, Iterator
-from typing import final
+from typing import Final, final
 
 from lvskeeper.core.fullnat.conntrackd import refresh_pause
 from lvskeeper.core.fullnat.second_master import IDLE_TIME, SecondMasterWatch
@@ -14,6 +15,7 @@ from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, walk_in_thread
 from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
+from lvskeeper.daemon.director.sync.tracked_connections import has_client_since
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import shortest_timeout
@@ -23,11 +25,13 @@ from lvskeeper.kernel.system.sysctls import TIME_WAIT, read_number
 from lvskeeper.typing_compat import override
 
 INTERVAL, LONGEST_PAUSE = 0.5, 10.0
+SEARCH_TIME: Final = 0.2
+"""Seconds for one search for clients; in a large table, a sample shows them."""
 
 
 @final
 class SecondMaster(Component):
-    """Acts when a master of all instances receives entries, or loses or finds its peer."""
+    """Acts when a master receives entries, or loses or finds its peer."""
 
     def __init__(
         self,
@@ -53,17 +57,27 @@ class SecondMaster(Component):
         if not (spec and spec.tracks and spec.by_vrrp):
             return
         signs = self._watch.on_poll(sync.received, time.monotonic(), is_silent=sync.has_lost_peer)
-        if signs.has_sent:
-            for renewal in self._renewals:
+        may_be_cut_off = sync.sends and sync.silence.may_be_cut_off
+        for renewal in self._renewals:
+            if signs.is_master or may_be_cut_off:
+                renewal.restart_silence()
+            if signs.has_sent:
                 renewal.adopt_copies()
+            if signs.has_left:
+                renewal.follow_take_over()
         if signs.has_left:
             sync.follow_take_over()
-            for renewal in self._renewals:
-                renewal.follow_take_over()
         if spec.copy_after and signs.may_have_served:
             self._handshakes.follow_take_over()
         if spec.copy_after and signs.may_serve:
             await self._free_ports_if_idle()
+        if may_be_cut_off:
+            await self._search_for_clients()
+
+    async def _search_for_clients(self) -> None:
+        began = self._sync.silence.began
+        if await asyncio.to_thread(has_client_since, self._director.spec, began, SEARCH_TIME):
+            self._sync.silence.on_client(began)
 
     async def _free_ports_if_idle(self) -> None:
         """Do as :mod:`~lvskeeper.daemon.director.sync.leftover_entries` does on a backup.
