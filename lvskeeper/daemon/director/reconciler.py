@@ -183,7 +183,9 @@ class Reconciler:
             self._client_resets,
             handshakes,
             agents,
-            LipUsageMonitor(self, lambda: self.state_sync.is_backup),
+            LipUsageMonitor(
+                self, lambda: self.state_sync.is_backup or self._second_master.frees_ports
+            ),
             self.handover,
             self._ipvs_sync,
             *self._renewals,

@@ -44,10 +44,10 @@ CAPACITY_INTERVAL: Final = 5.0
 class LipUsageMonitor(Component):
     """Polls the connections of real servers, and reports what fills up or has room again."""
 
-    def __init__(self, director: Director, is_backup: Callable[[], bool] = lambda: False) -> None:
-        """*is_backup* says whether ``state_sync`` receives, and so deletes ended connections."""
+    def __init__(self, director: Director, frees_ports: Callable[[], bool] = lambda: False) -> None:
+        """*frees_ports* says whether ``state_sync`` may have deleted ended connections."""
         super().__init__(director)
-        self._is_backup = is_backup
+        self._frees_ports = frees_ports
         self._exhaustion = ExhaustionDetector()
         self._conntrack = ConntrackClient()
         self._spec: DirectorSpec | None = None
@@ -92,7 +92,7 @@ class LipUsageMonitor(Component):
             for (location, lips), count in connections.items()
         ]
         found = self._stats() if locations and not native else None
-        synced = found is not None and (self._is_backup() or _receives_sync(client))
+        synced = found is not None and (self._frees_ports() or _receives_sync(client))
         turns = self._exhaustion.on_poll(
             connection_counts, found, conflicts if native else None, synced=synced
         )

@@ -6,6 +6,7 @@
 import asyncio
 import time
 from collections.abc import Iterable, Iterator
+from math import inf
 from typing import Final, final
 
 from lvskeeper.core.fullnat.conntrackd import refresh_pause
@@ -43,6 +44,12 @@ class SecondMaster(Component):
         super().__init__(director)
         self._sync, self._renewals, self._handshakes = sync, renewals, handshakes
         self._watch = SecondMasterWatch(lambda: refresh_pause(entries(), shortest_timeout()))
+        self._freed_until = -inf
+
+    @property
+    def frees_ports(self) -> bool:
+        """Whether IPVS may still count short connections that this master has deleted."""
+        return time.monotonic() < self._freed_until
 
     def follow_role(self, role: SyncRole) -> None:
         """Note the state of VRRP."""
@@ -90,6 +97,9 @@ class SecondMaster(Component):
             nonlocal has_deleted
             has_deleted = yield from forget_short_if_older(conntrack, max_timeout)
 
+        before, self._freed_until = self._freed_until, time.monotonic() + max_timeout
         await walk_in_thread(steps)
-        if has_deleted and not self._sync.has_lost_peer:
+        if not has_deleted:
+            self._freed_until = before
+        elif not self._sync.has_lost_peer:
             await self._sync.pull(even_if_alone=True)
