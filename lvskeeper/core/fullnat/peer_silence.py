@@ -3,8 +3,8 @@
 A master with clients has the current connections. If it gives way when the network returns, it must
 send them first: VRRP is often quicker than conntrackd, whose restart as a backup would lose them.
 
-A master without clients may be cut off. Its outdated entries must not replace the peer's, and it
-must not take them for silent connections, because it may win the next election.
+A master without clients may be cut off. It skips that transfer, and must not take its entries for
+silent connections, because it may win the next election.
 """
 
 from math import inf
