@@ -65,6 +65,7 @@ async def test_the_table_holds_the_result_of_a_thousand_element_changes(nft: Nft
 
 GROWTH = """
 import asyncio, json, os, sys
+from concurrent.futures import ThreadPoolExecutor
 from lvskeeper.kernel.nft.client import Nft
 
 def private():
@@ -73,6 +74,8 @@ def private():
     return (resident - shared) * os.sysconf("SC_PAGE_SIZE")
 
 async def main():
+    # The default pool adds threads by chance, and each fills a malloc arena of its own once.
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
     nft = Nft()
     for step, text in enumerate(json.load(sys.stdin)):
         await nft.apply(text)
@@ -92,7 +95,7 @@ def test_a_thousand_element_changes_leave_no_memory_behind() -> None:
         growth = subprocess.check_output(
             [sys.executable, "-c", GROWTH], input=json.dumps(texts), text=True
         )
-    assert int(growth) < 2 << 20, "libnftables keeps what it makes"
+    assert int(growth) < 1 << 20, "libnftables keeps what it makes"
 
 
 @pytest.mark.asyncio
