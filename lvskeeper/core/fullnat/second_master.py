@@ -11,8 +11,6 @@ from typing import Final, NamedTuple, final
 
 SETTLING_TIME: Final = 15.0
 """Seconds after a take-over in which the former master may still send."""
-IDLE_TIME: Final = 3
-"""Seconds without the end of a short connection, after which the clients seem to be elsewhere."""
 MISSED_REFRESHES: Final = 1.5
 
 
@@ -22,8 +20,6 @@ class Signs(NamedTuple):
 
     has_sent: bool = False
     """Its copies may have replaced this director's entries, whose packets then bypass IPVS."""
-    may_serve: bool = False
-    """It may now use the local ports of short connections that only this director knows."""
     may_have_served: bool = False
     """The servers may refuse local ports that only the peer knows."""
     has_left: bool = False
@@ -39,7 +35,6 @@ class SecondMasterWatch:
     def __init__(self, refresh_interval: Callable[[], float]) -> None:
         self._refresh_interval = refresh_interval
         self._settled_at = self._leaves_at = inf
-        self._idle_at: float | None = None
         self._received, self._was_silent = 0, False
 
     def follow_role(self, now: float, *, is_alone: bool) -> None:
@@ -51,15 +46,11 @@ class SecondMasterWatch:
         has_sent, has_changed = received > self._received, is_silent != self._was_silent
         self._received, self._was_silent = received, is_silent
         if now < self._settled_at:
-            self._idle_at, self._leaves_at = None, inf
+            self._leaves_at = inf
             return Signs()
-        may_serve = has_sent or (has_changed and is_silent) or self._idle_at is not None
         if has_sent:
-            self._idle_at = now + IDLE_TIME  # a take-over can be quicker than that
             self._leaves_at = now + MISSED_REFRESHES * self._refresh_interval()
-        elif self._idle_at is not None and now >= self._idle_at:
-            self._idle_at = None
         if has_left := now >= self._leaves_at:
             self._leaves_at = inf
         may_have_served = has_sent or has_changed or has_left
-        return Signs(has_sent, may_serve, may_have_served, has_left, self._leaves_at < inf)
+        return Signs(has_sent, may_have_served, has_left, self._leaves_at < inf)

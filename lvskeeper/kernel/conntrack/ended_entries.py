@@ -4,7 +4,7 @@ Each public function walks the whole table and yields after each entry, so that 
 up. It raises :class:`~lvskeeper.errors.OperatorError`.
 """
 
-from collections.abc import Callable, Generator, Iterator
+from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias
 
 from lvskeeper.core.fullnat.copy_delay import is_uncopied
@@ -73,30 +73,6 @@ def forget_leftovers(conntrack: ConntrackClient) -> Iterator[None]:
     return _walk(conntrack, b"", _is_leftover, forget)
 
 
-def forget_short_if_older(
-    conntrack: ConntrackClient, max_timeout: int
-) -> Generator[None, None, bool]:
-    """Free the local ports of short connections, and return whether there were any.
-
-    It frees none if any of them has *max_timeout* seconds left, or more.
-    """
-    short = []
-    try:
-        for family in Family:
-            for found in conntrack.dump(ct.status_filter(ct.SOURCE_NAT, ct.SOURCE_NAT), family):
-                if _is_short(found, family):
-                    if int.from_bytes(found[ct.ENTRY_TIMEOUT]) >= max_timeout:
-                        return False
-                    short.append((ct.identity_of(found), family))
-                yield
-        for identity, family in short:
-            conntrack.change(ct.CT_DELETE, identity, family)
-            yield
-    except (NetlinkError, NetlinkLostError, CodecError) as error:
-        ct.refuse("connections", error)
-    return bool(short)
-
-
 def _walk(
     conntrack: ConntrackClient,
     only: bytes,
@@ -124,13 +100,9 @@ def _has_ended_unseen(found: _Attributes) -> bool:
 
 
 def _is_leftover(found: _Attributes, family: Family) -> bool:
-    return ct.tcp_info(found).get(ct.TCP_STATE) == _RESERVED or _is_short(found, family)
-
-
-def _is_short(found: _Attributes, family: Family) -> bool:
-    """Return whether a connection with source NAT has ended without a copy."""
-    return (
-        ct.has_ended(found)
+    state = ct.tcp_info(found).get(ct.TCP_STATE)
+    return state == _RESERVED or (
+        state in ct.TCP_ENDED
         and bool(int.from_bytes(found[ct.ENTRY_STATUS]) & ct.SOURCE_NAT)
         and ct.ENTRY_ZONE not in found
         and is_uncopied(LabelledEntry(family, found).labels)

@@ -29,6 +29,14 @@ _INFO4, _INFO6, _BLOCKED = Struct("@I8x"), Struct("@16xI"), Struct("@I")
 _ETH_P_ALL: Final = 3
 _FAMILIES: Final = {4: (0x0800, 9, socket.IPPROTO_ICMP), 16: (0x86DD, 6, socket.IPPROTO_ICMPV6)}
 """By the size of an address: the Ethernet type, where the header has the protocol, and ICMP."""
+_LOOPBACK_INDEX: Final = 1
+_ONLY_ARRIVALS: Final = (
+    (bpf.LOAD, 0, 0, bpf.INTERFACE),
+    (bpf.EQUAL, 2, 0, _LOOPBACK_INDEX),
+    (bpf.LOAD, 0, 0, bpf.PACKET_TYPE),
+    (bpf.EQUAL, 1, 0, socket.PACKET_HOST),
+    (bpf.RETURN, 0, 0, 0),
+)
 
 
 @final
@@ -76,16 +84,24 @@ class Pinger:
 
 @final
 class TrafficTap:
-    """Sees the packets of *addresses* on *link*, outside the firewall. Raises ``OSError``."""
+    """Sees the packets of *addresses* on *link*, outside the firewall. Raises ``OSError``.
 
-    def __init__(self, link: Link, addresses: Collection[Address]) -> None:
-        self.index: Final = link.index
-        self._socket: Final = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)
+    Without a link, it sees only what other machines send to this one, on any link.
+    """
+
+    def __init__(self, link: Link | None, addresses: Collection[Address]) -> None:
+        self.index: Final = link.index if link else 0
+        protocol = 0 if link else socket.htons(_ETH_P_ALL)  # Python cannot bind to all links
+        self._socket: Final = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, protocol)
         try:
             self._socket.setblocking(False)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, TAP_BUFFER)
-            attach_filter(self._socket, _program(sorted(addresses)[:MAX_WATCHED]))
-            self._socket.bind((link.name, _ETH_P_ALL))
+            program = _program(sorted(addresses)[:MAX_WATCHED])
+            attach_filter(self._socket, program if link else (*_ONLY_ARRIVALS, *program))
+            if link:
+                self._socket.bind((link.name, _ETH_P_ALL))
+            else:
+                self.read()  # what came before the filter
         except OSError:
             self._socket.close()
             raise

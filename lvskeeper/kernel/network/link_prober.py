@@ -15,14 +15,14 @@ from lvskeeper.kernel.network.address_probe import (
     solicited_node,
 )
 from lvskeeper.kernel.network.neighbour_claims import pass_only_advertisements
-from lvskeeper.kernel.system.sockets import attach_filter
+from lvskeeper.kernel.system.sockets import LOAD, PACKET_TYPE, attach_filter
 from lvskeeper.units import Address
 
 MAX_ANSWERS: Final = 1024
 """Messages of one read: more than a socket's buffer holds, so that no old answer stays there."""
 
 _OWN_REPLIES: Final = (
-    (0x20, 0, 0, 0xFFFFF004),  # load the packet's type
+    (LOAD, 0, 0, PACKET_TYPE),
     (0x15, 0, 3, socket.PACKET_HOST),
     (0x28, 0, 0, 20),  # load the operation of ARP
     (0x15, 0, 1, 2),

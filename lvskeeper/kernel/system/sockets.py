@@ -17,6 +17,8 @@ LOAD, LOAD_BYTE, AND, EQUAL, JUMP, RETURN = 0x20, 0x30, 0x54, 0x15, 0x05, 0x06
 """Operations of classic BPF."""
 PROTOCOL, NETWORK = 0xFFFFF000, 0xFFF00000
 """Where it loads the packet's Ethernet type, and its IP header (``linux/filter.h``)."""
+PACKET_TYPE, INTERFACE = 0xFFFFF004, 0xFFFFF008
+"""Where it loads the packet's type, such as ``PACKET_HOST``, and the index of its link."""
 ADDRESS_ENDS: Final = {4: (NETWORK + 12, NETWORK + 16), 16: (NETWORK + 20, NETWORK + 36)}
 """By the size of an address, the last four bytes of the source and of the destination."""
 

@@ -66,6 +66,16 @@ class StateSyncPeerFound(Event, frozen=True):
 
 
 @final
+class StateSyncWithholds(Event, frozen=True):
+    """The peer is master too and no client arrives here, so this director sends it no entries."""
+
+    NAME: ClassVar = "state_sync_withholds"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = "Check the links of both directors, and whether VRRP passes between them."
+    own: Annotated[int, "connections that it had when it stopped sending"]
+
+
+@final
 class StateSyncProblem(Event, frozen=True):
     """Some connections were not copied between the directors; a fail-over now may cut them."""
 

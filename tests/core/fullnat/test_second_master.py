@@ -24,16 +24,15 @@ def test_the_last_entries_of_a_former_master_mean_nothing():
 def test_a_peer_is_master_until_it_misses_a_refresh():
     assert seconds_with_signs(arrivals=(30, 70)) == {
         "has_sent": [30, 70],
-        "may_serve": [30, 31, 32, 33, 70, 71, 72, 73],
         "may_have_served": [30, 70, 130],
         "has_left": [130],
         "is_master": list(range(30, 130)),
     }
 
 
-def test_only_clients_that_vanish_together_with_the_peer_count():
+def test_a_silent_peer_may_have_served():
     found = seconds_with_signs(silence=range(30, 200))
-    assert found == {"may_serve": [30], "may_have_served": [30, 200]}
+    assert found == {"may_have_served": [30, 200]}
 
 
 def test_a_director_that_gives_way_does_not_take_the_connections():

@@ -263,6 +263,27 @@ def test_a_master_whose_links_fail_in_silence_gets_the_connections_of_its_peer(s
     copy_after(site, 0)
 
 
+def test_a_second_master_without_clients_replaces_no_connection(site: SyncedPair) -> None:
+    if site.active != 1:
+        hand_over(site)
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    ask_from(site, 2700, 80)
+    earlier = connect_from(site, 2701, 80)
+    wait_until(lambda: replies(site, 2, "--sport", "2701"), "the backup has both connections")
+    mark = time.monotonic()
+    site.pair.lab.cut(2, seen=False)
+    site.pair.daemons[2].wait_for("state_sync_withholds", since=mark, timeout=ENDED_TIMEOUT)
+    later = connect_from(site, 2700, 80)
+    run_dir = site.pair.daemons[2].run_dir
+    assert VIP4 not in site.run(2, "conntrackd", "-C", f"{run_dir}/conntrackd.conf", "-i")
+    site.pair.lab.mend(2)
+    site.served_by(1)
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    assert not {2700, 2701} & inside(site.pair.lab.directors[0].name, ports_of_copies)
+    for client in (earlier, later):
+        ask_once(client)
+
+
 def test_a_restarted_backup_that_says_yes_can_take_a_handover(site: SyncedPair) -> None:
     backup = 3 - site.active
     site.stop(backup)

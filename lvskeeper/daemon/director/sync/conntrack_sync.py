@@ -19,14 +19,15 @@ from lvskeeper.core.fullnat.conntrackd import (
     PeerWatch,
     refresh_pause,
 )
+from lvskeeper.core.fullnat.cut_off import CutOffWatch
 from lvskeeper.core.fullnat.hiding import OVERRUN_REPORT_DELAY
 from lvskeeper.core.fullnat.ownership import Split
-from lvskeeper.core.fullnat.peer_silence import PeerSilence
 from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.sync.check_sources import check_sources
+from lvskeeper.daemon.director.sync.client_traffic import ClientTraffic
 from lvskeeper.daemon.director.sync.conntrackd_cache import ConntrackdCache
 from lvskeeper.daemon.director.sync.conntrackd_process import (
     ConntrackdProcess,
@@ -90,7 +91,8 @@ class ConntrackSync(Component):
         self._holds = TakeoverHoldReport(self._emit, held)
         self._process = ConntrackdProcess(self._emit, director.run_dir, start, spare_dir)
         self._cache = ConntrackdCache(self._process, young)
-        self.silence: Final = PeerSilence()
+        self.cut_off: Final = CutOffWatch()
+        self._traffic = ClientTraffic()
         self._errors = ErrorReport(self._emit)
         self._polling = asyncio.Lock()
         self._spec: StateSyncSpec | None = None
@@ -114,7 +116,7 @@ class ConntrackSync(Component):
         self._new_role = asyncio.Event()
         self._sentinel, self._beacon = Sentinel(), Beacon()
         self._stale = StaleCopies(ipvs, lambda: self._applied)
-        self._ended = EndedConnections()
+        self._ended = EndedConnections(lambda: self._withholds)
         self._leftovers, self._awaits_renewal = LeftoverEntries(), awaits_renewal
         self.received = 0
         """Entries and their changes that have come from the peer."""
@@ -151,6 +153,11 @@ class ConntrackSync(Component):
     def awaits_claim(self) -> bool:
         """Whether conntrackd has nothing to send until the reports after :meth:`forget_own`."""
         return self._cache.awaits_claim
+
+    @property
+    def _withholds(self) -> bool:
+        """Whether this master keeps its entries from the peer, because it may be cut off."""
+        return self._cache.withheld is not None
 
     @property
     def is_backup(self) -> bool:
@@ -254,7 +261,7 @@ class ConntrackSync(Component):
     def _risks(self, spec: StateSyncSpec) -> tuple[Risk, ...] | None:
         """Return the risks of a fail-over; ``None`` while a new role is not yet in effect."""
         waits = self._running and spec.tracks and self._part(spec) is not self._process.part
-        waits |= self.is_backup and self._figures_at < self._ready_at
+        waits |= self._withholds or (self.is_backup and self._figures_at < self._ready_at)
         return None if waits and not self._outlook.risks else self._outlook.risks
 
     def _from_peer(self) -> int:
@@ -281,6 +288,7 @@ class ConntrackSync(Component):
         self._is_alone = role.alone
         self._has_lost = role.masters > 0 and (self._has_lost or role.masters < self._masters)
         self._masters = role.masters
+        self._watch_for_clients()
         if active or others:
             self._stale.stop()
         if active and self._active is False and self._spec is not None:
@@ -294,6 +302,29 @@ class ConntrackSync(Component):
             self._leftovers.follow_role(is_backup=not (active or others))
             self._new_role.set()
             self._free_ports()
+
+    def _watch_for_clients(self) -> None:
+        self.cut_off.follow_role(
+            asyncio.get_running_loop().time(),
+            is_alone=self._is_alone and self._uses_beacon,
+            sends=self._active is None or not self.is_backup,  # the first role is no take-over
+        )
+        if self.cut_off.may_be_cut_off:
+            self._traffic.start(self._applied)
+
+    async def _follow_cut_off(self, now: float, *, has_packets: bool, has_entries: bool) -> None:
+        watch, traffic = self.cut_off, self._traffic
+        if traffic.has_arrived():
+            watch.on_client()
+        was_known = watch.has_second_master
+        if watch.on_poll(now, has_packets=has_packets, has_entries=has_entries):
+            await self._process.control.query(Request.PULL_FROM_PEER)
+        if watch.has_second_master and not was_known:
+            self._emit(events.StateSyncWithholds(self._figures.own))
+        if not (watch.may_be_cut_off and traffic.spec is self._applied):
+            await traffic.stop()
+        self._watch_for_clients()
+        self._role_changed |= self._is_alone and watch.withholds != self._withholds
 
     def follow_take_over(self) -> None:
         """Make the peer's connections this master's own, although its role has not changed."""
@@ -471,6 +502,7 @@ class ConntrackSync(Component):
         self._stale.stop()
         self._sentinel.remove()
         self._beacon.close()
+        await self._traffic.stop()
 
     async def _come_up(self, spec: StateSyncSpec) -> None:
         self._watch = PeerWatch()
@@ -488,6 +520,8 @@ class ConntrackSync(Component):
         await self._find_sources()
         if self.is_backup or not self._running:
             await self._note_gap()
+        if self.cut_off.withholds and self._running:  # the new one must find no search under way
+            await self._cache.withhold(self._figures.own)
         self._figures = await self._process.start(spec, self._part(spec))
         self._errors.count_from(self._figures)
         self.received += self._figures.injected + self._figures.updated
@@ -501,8 +535,8 @@ class ConntrackSync(Component):
             # The peer holds their packets meanwhile. A failure must not delay the change.
             with contextlib.suppress(OperatorError):
                 await self._young.copy_all()
-            if not spec.external and self.silence.owes_transfer(self._role_since, now):
-                if self.silence.take_transfer():
+            if not spec.external and self.cut_off.owes_transfer(self._role_since, now):
+                if self.cut_off.take_transfer():
                     await self._process.control.query(Request.SEND_BULK)
                 return
         if spec.external:
@@ -530,6 +564,11 @@ class ConntrackSync(Component):
         self._role_changed = False
         if self._uses_beacon and (is_new or not self.is_backup):
             self._beacon.take()  # it must not be reported before the other entries
+        was_withheld = self._withholds
+        # After it has given way, its conntrackd is a master's until the restart.
+        if not self.is_backup and (self.cut_off.withholds or (was_withheld and not self._masters)):
+            await self._cache.withhold(self._figures.own)
+            return
         await self._cache.fill(
             is_new=is_new,
             knows_role=self._active is not None,
@@ -537,6 +576,8 @@ class ConntrackSync(Component):
         )
         self._note_reassignment()
         await self._send_own()
+        if was_withheld:
+            self._free_ports()
 
     async def _follow_leftovers(self, spec: StateSyncSpec, now: float) -> None:
         leftovers = self._leftovers
@@ -559,13 +600,15 @@ class ConntrackSync(Component):
 
     async def _take_figures(self, now: float) -> None:
         before, figures = self._figures, await self._process.control.figures()
-        figures = replace(figures, own=max(figures.own - self._beacon.placed, 0))
+        withheld = min(self._cache.withheld or 0, entries())
+        figures = replace(figures, own=max(figures.own - self._beacon.placed, withheld))
         self._figures, self._figures_at = figures, now
         arrived = figures.injected + figures.updated - before.injected - before.updated
         self.received += max(arrived, 0)
         self._cache.lacks_copies |= arrived > 0
         self._receiving = arrived > BACKLOG
-        self.silence.on_poll(now, has_packets=figures.received > before.received)
+        has_packets = figures.received > before.received
+        await self._follow_cut_off(now, has_packets=has_packets, has_entries=arrived > 0)
         if figures.overruns > before.overruns:
             self._cache.hiding.on_overrun(now)
             if self._process.part is ExchangeRole.MASTER:
@@ -595,7 +638,7 @@ class ConntrackSync(Component):
         Packets renew the timeouts only on this director, so the copies on an idle peer would expire
         before a fail-over.
         """
-        if self._next_refresh and self._watch.there:
+        if self._next_refresh and self._watch.there and not self.cut_off.withholds:
             self._outlook.on_refresh(self._figures.own, now)
             await self._send_own()
         self._next_refresh = now + refresh_pause(self._figures.own, kernel.shortest_timeout())

@@ -21,6 +21,8 @@ class ConntrackdCache:
         """Whether the kernel may have entries from the peer that conntrackd would not send back."""
         self.awaits_claim = False
         """Whether a master has skipped its listing, so that a returning peer would get nothing."""
+        self.withheld: int | None = None
+        """The number of connections that it had at :meth:`withhold`, until it is filled again."""
         self._is_listed = False
         """False after mere reports: they miss entries without events, as from before state sync."""
 
@@ -41,6 +43,7 @@ class ConntrackdCache:
                 if is_new:
                     self._is_listed = False
                     await control.query(Request.FLUSH_OWN)
+                self.awaits_claim = False
                 if is_new or self.lacks_copies:
                     self._young.report_all()
                 self.hiding.postpone_listing(asyncio.get_running_loop().time())
@@ -53,12 +56,17 @@ class ConntrackdCache:
                 if self._is_listed:
                     await control.query(Request.RESYNC)
                 self.hiding.on_listing()
-        self.lacks_copies = self.awaits_claim
+        self.lacks_copies, self.withheld = self.awaits_claim, None
+
+    async def withhold(self, count: int) -> None:
+        """Forget its *count* connections, so that conntrackd sends neither them nor their ends."""
+        await self.empty()
+        self.awaits_claim, self.withheld = True, count
 
     async def empty(self) -> None:
         """Forget all connections, before the kernel reports the ones that this director serves."""
         self.awaits_claim = self._is_listed = False
-        self.lacks_copies = True
+        self.lacks_copies, self.withheld = True, None
         await self._process.control.query(Request.FLUSH_OWN)
 
     async def follow_hiding(self, now: float, *, lists_late: bool) -> bool:

@@ -24,7 +24,9 @@ SHARE: Final = 0.1
 class EndedConnections:
     """Set :attr:`due` when this director begins to serve, or gets entries while it does."""
 
-    def __init__(self) -> None:
+    def __init__(self, is_forbidden: Callable[[], bool]) -> None:
+        """*is_forbidden* ends a search, because conntrackd would send the entries that change."""
+        self._is_forbidden = is_forbidden
         self.due: Final = asyncio.Event()
         self._split: Split | None = None
 
@@ -38,8 +40,11 @@ class EndedConnections:
         self.due.clear()
         split = self._split
 
+        def goes_on(_step: None) -> bool:
+            return self._split is split and not self._is_forbidden()
+
         def steps(conntrack: ConntrackClient) -> Iterator[None]:
-            return takewhile(lambda _: self._split is split, mark_ended(conntrack, split))
+            return takewhile(goes_on, mark_ended(conntrack, split))
 
         try:
             await walk_in_thread(steps)

@@ -13,7 +13,6 @@ from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.netlink.rtnetlink import is_own_address, own_addresses
-from lvskeeper.kernel.system.sysctls import ESTABLISHED, TIME_WAIT, read_number
 
 
 def read_split(spec: DirectorSpec) -> Split:
@@ -40,19 +39,6 @@ def copies_of_peer(spec: DirectorSpec) -> Iterator[Sighting]:
     for seen in sightings(spec, Protocol.TCP, only_copies=True):
         if not is_own(seen.connection.virtual.address):
             yield seen
-
-
-def has_client_since(spec: DirectorSpec, since: float, seconds: float) -> bool:
-    """Search for *seconds* for another machine's TCP connection that has had a later packet."""
-    deadline, is_own = time.monotonic() + seconds, cache(is_own_address)
-    while_open, after_end = (read_number(name) or 0 for name in (ESTABLISHED, TIME_WAIT))
-    for seen in sightings(spec, Protocol.TCP, only_copies=False):
-        packet_at = seen.expires_at - (after_end if seen.has_ended else while_open)
-        if since < packet_at <= time.monotonic() and not is_own(seen.connection.client.address):
-            return True
-        if time.monotonic() > deadline:
-            break
-    return False
 
 
 def still_unused(connections: Iterable[OpenConnection]) -> Iterator[OpenConnection]:

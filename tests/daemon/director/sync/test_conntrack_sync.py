@@ -49,11 +49,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
-from lvskeeper.kernel.conntrack.ended_entries import (
-    forget_leftovers,
-    forget_short_if_older,
-    mark_ended,
-)
+from lvskeeper.kernel.conntrack.ended_entries import forget_leftovers, mark_ended
 from lvskeeper.kernel.conntrack.labels import Labels
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
@@ -793,20 +789,6 @@ def test_a_backup_forgets_the_short_connections_of_a_gateway_too(pair, is_copied
         list(forget_leftovers(conntrack))
     left = pair.run("b", f"conntrack -L {entry}")
     assert [state in left for state in states] == [is_copied, True]
-
-
-@pytest.mark.parametrize(("newest", "kept"), [(60, 0), (120, 3)])
-def test_a_master_keeps_all_short_connections_if_any_has_just_ended(pair, newest, kept):
-    pair.run("b", "nft -f -", data=copy_delay.render(30))
-    entry = "-p tcp -s 192.0.2.98 -d 192.0.2.99 --dport 25 --state TIME_WAIT"
-    for port, timeout in enumerate((50, newest, 50), 2000):
-        pair.run("b", f"conntrack -I {entry} --sport {port} -t {timeout} --src-nat 192.0.2.97")
-    bits = 1 << copy_delay.DELAYED
-    with pair.inside("b"), contextlib.closing(Labels()) as labels:
-        labels.change(list(labels.entries(needs_label=False)), bits, bits)
-    with pair.inside("b"), contextlib.closing(ConntrackClient()) as conntrack:
-        list(forget_short_if_older(conntrack, 70))
-    assert pair.entries("b", entry) == kept
 
 
 @contextlib.asynccontextmanager
