@@ -4,7 +4,7 @@ import contextlib
 import os
 import socket
 from collections.abc import Collection, Iterator
-from struct import Struct
+from struct import Struct, iter_unpack
 from typing import Final, final
 
 from lvskeeper.checksum import internet_sum
@@ -29,6 +29,7 @@ _INFO4, _INFO6, _BLOCKED = Struct("@I8x"), Struct("@16xI"), Struct("@I")
 _ETH_P_ALL: Final = 3
 _FAMILIES: Final = {4: (0x0800, 9, socket.IPPROTO_ICMP), 16: (0x86DD, 6, socket.IPPROTO_ICMPV6)}
 """By the size of an address: the Ethernet type, where the header has the protocol, and ICMP."""
+_HASH_FACTOR: Final = 0x61C88647
 _LOOPBACK_INDEX: Final = 1
 _ONLY_ARRIVALS: Final = (
     (bpf.LOAD, 0, 0, bpf.INTERFACE),
@@ -121,17 +122,34 @@ class TrafficTap:
         self._socket.close()
 
 
+def _hash(address: Address) -> int:
+    """Reduce an address to one word. Its end would not do: many IPv6 addresses end in ``::1``."""
+    number = 0
+    for (word,) in iter_unpack("!I", address):
+        number = (number * _HASH_FACTOR + word) & 0xFFFFFFFF
+    return number
+
+
+def _load_hash(offsets: range) -> Iterator[Instruction]:
+    yield bpf.LOAD, 0, 0, offsets[0]
+    for offset in offsets[1:]:
+        yield bpf.MULTIPLY, 0, 0, _HASH_FACTOR
+        yield bpf.COPY_TO_X, 0, 0, 0
+        yield bpf.LOAD, 0, 0, offset
+        yield bpf.ADD_X, 0, 0, 0
+
+
 def _program(addresses: Collection[Address]) -> Iterator[Instruction]:
-    """Yield a filter for packets whose source or destination ends like an address."""
+    """Yield a filter for packets whose source or destination has the hash of an address."""
     for size, (protocol, inner, icmp) in _FAMILIES.items():
-        ends = {int.from_bytes(address[-4:]) for address in addresses if len(address) == size}
+        hashes = {_hash(address) for address in addresses if len(address) == size}
         block: list[Instruction] = [(bpf.LOAD_BYTE, 0, 0, bpf.NETWORK + inner)]
         # ICMP says nothing about clients: a firewall may reject them with it.
         block += [(bpf.EQUAL, 0, 1, icmp), (bpf.RETURN, 0, 0, 0)]
         for offset in bpf.ADDRESS_ENDS[size]:
-            block.append((bpf.LOAD, 0, 0, offset))
-            for end in sorted(ends):
-                block += (bpf.EQUAL, 0, 1, end), (bpf.RETURN, 0, 0, 1)
+            block += _load_hash(range(offset + 4 - size, offset + 4, 4))
+            for number in sorted(hashes):
+                block += (bpf.EQUAL, 0, 1, number), (bpf.RETURN, 0, 0, 1)
         yield from (
             (bpf.LOAD, 0, 0, bpf.PROTOCOL),
             (bpf.EQUAL, 1, 0, protocol),

@@ -14,6 +14,7 @@ Instruction: TypeAlias = tuple[int, int, int, int]
 """Operation, jumps if true and if false, operand (``struct sock_filter``)."""
 
 LOAD, LOAD_BYTE, AND, EQUAL, JUMP, RETURN = 0x20, 0x30, 0x54, 0x15, 0x05, 0x06
+MULTIPLY, COPY_TO_X, ADD_X = 0x24, 0x07, 0x0C
 """Operations of classic BPF."""
 PROTOCOL, NETWORK = 0xFFFFF000, 0xFFF00000
 """Where it loads the packet's Ethernet type, and its IP header (``linux/filter.h``)."""

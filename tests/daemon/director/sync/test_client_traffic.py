@@ -32,6 +32,7 @@ def test_only_packets_of_other_machines_to_a_virtual_address_count(tmp_path, vip
         traffic.start(DirectorSpec(virtual_servers=(service,), moving=(address,)))
         send(pair, "a", vip)
         send(pair, "client", FRONT["a"])
+        send(pair, "client", VIP6.replace("::", ":0:1::"))
         assert not traffic.has_arrived()
         send(pair, "client", vip)
         asyncio.run(until(traffic.has_arrived))
