@@ -21,6 +21,7 @@ The formats are from conntrack-tools 1.4.7: conntrackd.conf(5), and the output o
 import re
 from collections.abc import Iterable
 from enum import Enum
+from math import inf
 from typing import Final, final
 
 from msgspec import Struct
@@ -260,9 +261,13 @@ class PeerWatch:
 
     def __init__(self) -> None:
         self._received: int | None = None
-        self._last_packet = 0.0
+        self._last_packet, self._found_at = 0.0, -inf
         self.there: bool | None = None
         """``None`` while unknown."""
+
+    def awaits_first_entry(self, figures: Figures, now: float) -> bool:
+        """Return whether the transfer may be yet to begin; an idle master first checks its peer."""
+        return not (figures.injected or figures.updated) and now < self._found_at + PEER_TIMEOUT
 
     def on_figures(self, figures: Figures, now: float) -> bool | None:
         """Process the figures at *now*; return true if the peer appeared, false if it is gone.
@@ -274,7 +279,7 @@ class PeerWatch:
             came = self._received is not None and self.there is not True
             self._received, self._last_packet = figures.received, now
             if came:
-                self.there = True
+                self.there, self._found_at = True, now
             return True if came else None
         if now - self._last_packet >= PEER_TIMEOUT and self.there is not False:
             self.there = False

@@ -428,7 +428,8 @@ class ConntrackSync(Component):
             await self._stale.note_gap()
 
     async def _follow_stale(self, beacon: int | None, now: float) -> None:
-        if self._stale.delays_readiness(now):
+        is_empty = self.is_backup and self._watch.awaits_first_entry(self._figures, now)
+        if (is_empty and self._uses_beacon) or self._stale.delays_readiness(now):
             self._outlook.on_refill(now)
         if self._stale.on_poll(beacon, self._figures, now, has_peer=bool(self._watch.there)):
             await self._process.control.query(Request.PULL_FROM_PEER)

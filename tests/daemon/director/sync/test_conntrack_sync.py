@@ -37,7 +37,7 @@ from support.pair.sync_pair import (
 from support.waiting import LIMIT, until
 
 from lvskeeper.core.fullnat import conntrackd as pure
-from lvskeeper.core.fullnat import copy_delay, hiding, reused_ports
+from lvskeeper.core.fullnat import copy_delay, hiding, reused_ports, sync_readiness
 from lvskeeper.core.fullnat.nft_parts import TABLE
 from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
@@ -933,3 +933,23 @@ def test_the_copy_of_an_ended_connection_does_not_count_as_hidden(pair):
         young = asyncio.run(work())
     with pair.inside("b"):
         assert not asyncio.run(young.has_hidden())
+
+
+def test_a_backup_that_has_booted_waits_for_the_first_entry(pair, monkeypatch):
+    monkeypatch.setattr(pure, "PEER_TIMEOUT", 10 * LIMIT)
+    monkeypatch.setattr(sync_readiness, "REFILL_END_DELAY", 0)
+
+    async def work():
+        async with serving(pair) as servers, both(pair, by_vrrp=True) as sides:
+            backup, flow = sides["b"].keeper, Flow(pair, servers, ECHO, 0)
+            await flow.open()
+            for _ in range(3):
+                await backup.poll()
+            assert not backup.has_connections
+            sides["a"].keeper.follow_role(SyncRole(master=True))
+            await until(lambda: backup.has_connections)
+            assert pair.known("b") == 1
+            await flow.close()
+
+    with pair.inside("b"):
+        run(work())
