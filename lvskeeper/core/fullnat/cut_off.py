@@ -111,6 +111,9 @@ class CutOffWatch:
         doubt.first_entry_at = inf if self._is_silent else min(doubt.first_entry_at, now)
         if self._is_silent and doubt.has_clients:
             self._served_alone_at = now
+        elif doubt.has_clients and now > doubt.first_entry_at + PEER_TIMEOUT:
+            # A second master draws some packets, until the first announces its addresses again.
+            self._doubt = _Doubt(now, now + CLIENT_TIMEOUT, now, first_entry_at=now)
 
     def owes_transfer(self, left_at: float, now: float) -> bool:
         """Return whether the conntrackd of a director that has given way must go on sending."""

@@ -53,6 +53,11 @@ def test_earlier_clients_do_not_settle_a_later_doubt():
     assert withheld == [0, *range(7, 300)]
 
 
+@pytest.mark.parametrize(("clients", "withheld"), [((1,), range(9, 300)), (range(1, 300, 3), ())])
+def test_beside_a_busy_peer_clients_must_keep_coming(clients, withheld):
+    assert play(is_new=True, entries=ALWAYS, clients=clients)[1] == [0, *withheld]
+
+
 def test_a_peer_that_has_booted_waits_for_one_poll():
     _, withheld, _ = play(is_new=True, master=range(100), silence=range(100, 110))
     assert withheld == list(range(111))
