@@ -20,7 +20,7 @@ from lvskeeper.core.fullnat.conntrackd import PEER_TIMEOUT
 MIN_SILENCE: Final = 2.0
 """Seconds. The peer sends every second, so the network has failed by then."""
 CLIENT_TIMEOUT: Final = 3.0
-"""Seconds for which a director that has lost its peer waits for a client."""
+"""Seconds to wait for a client after the peer's loss, or for another beside a second master."""
 ANSWER_TIMEOUT: Final = 0.9
 """Seconds in which a master begins to answer; a little less than the time between two polls."""
 MAX_REQUEST_INTERVAL: Final = 60.0

@@ -60,13 +60,16 @@ class ConntrackdCache:
 
     async def withhold(self, count: int) -> None:
         """Forget its *count* connections, so that conntrackd sends neither them nor their ends."""
-        await self.empty()
         self.awaits_claim, self.withheld = True, count
+        await self._flush()
 
     async def empty(self) -> None:
         """Forget all connections, before the kernel reports the ones that this director serves."""
-        self.awaits_claim = self._is_listed = False
-        self.lacks_copies, self.withheld = True, None
+        self.awaits_claim, self.withheld = False, None
+        await self._flush()
+
+    async def _flush(self) -> None:
+        self._is_listed, self.lacks_copies = False, True
         await self._process.control.query(Request.FLUSH_OWN)
 
     async def follow_hiding(self, now: float, *, lists_late: bool) -> bool:
