@@ -76,6 +76,8 @@ class Facts(Struct, frozen=True):
     """The number of entries in the kernel's conntrack table."""
     untracked: bool = False
     """Whether IPVS keeps connections through NAT out of that table."""
+    withholds: bool = False
+    """Whether this master keeps its entries from the peer."""
 
 
 class _Mark(NamedTuple):
@@ -136,7 +138,7 @@ class Outlook:
         )
         risks = tuple(risk for risk in Risk if risk in found)
         self._is_settled = not unknown
-        self.risks = None if unknown and not risks else risks
+        self.risks = None if (unknown or facts.withholds) and not risks else risks
         changed = self.risks is not None and self.risks != self._known
         self._known = self._known if self.risks is None else self.risks
         return changed

@@ -33,6 +33,15 @@ def test_nothing_is_reported_before_the_peer_is_known() -> None:
     assert outlook.risks is None
 
 
+def test_a_master_that_withholds_reports_its_risks_but_no_recovery() -> None:
+    outlook, withholding = Outlook(), replace(FINE, withholds=True)
+    assert outlook.on_poll(replace(withholding, peer=False), 0.0)
+    assert not outlook.on_poll(withholding, 1.0)
+    assert (outlook.risks, outlook.is_filled) == (None, True)
+    assert outlook.on_poll(FINE, 2.0)
+    assert outlook.risks == ()
+
+
 def test_deleted_copies_count_for_a_while_but_leave_a_backup_ready() -> None:
     outlook = Outlook()
     outlook.on_deleted_copies(0.0)

@@ -261,7 +261,7 @@ class ConntrackSync(Component):
     def _risks(self, spec: StateSyncSpec) -> tuple[Risk, ...] | None:
         """Return the risks of a fail-over; ``None`` while a new role is not yet in effect."""
         waits = self._running and spec.tracks and self._part(spec) is not self._process.part
-        waits |= self._withholds or (self.is_backup and self._figures_at < self._ready_at)
+        waits |= self.is_backup and self._figures_at < self._ready_at
         return None if waits and not self._outlook.risks else self._outlook.risks
 
     def _from_peer(self) -> int:
@@ -472,6 +472,7 @@ class ConntrackSync(Component):
             delayed=self._young.is_late,
             entries=entries(),
             untracked=self._copies_nat and read_number(COPIES.name) == 0,
+            withholds=self._withholds,
         )
         has_changed = self._outlook.on_poll(facts, now)
         if not self._outlook.is_filled:
