@@ -1,12 +1,12 @@
-"""Copies connections to the peer with conntrackd, and says whether a fail-over would keep them.
+"""Copies connections to the peer with conntrackd.
 
 If conntrackd fails, the director continues to serve; only a fail-over would then lose connections.
 """
 
 import asyncio
 import contextlib
-from collections.abc import Callable, Iterable, Iterator
-from math import inf, isfinite
+from collections.abc import Callable, Iterator
+from math import inf
 from pathlib import Path
 from typing import Final, final
 
@@ -22,25 +22,21 @@ from lvskeeper.core.fullnat.conntrackd import (
 from lvskeeper.core.fullnat.cut_off import CutOffWatch
 from lvskeeper.core.fullnat.hiding import OVERRUN_REPORT_DELAY
 from lvskeeper.core.fullnat.ownership import Split
-from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Facts, Outlook, Risk
+from lvskeeper.core.fullnat.sync_readiness import BACKLOG, Outlook, Risk
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.sync.check_sources import check_sources
 from lvskeeper.daemon.director.sync.client_traffic import ClientTraffic
 from lvskeeper.daemon.director.sync.conntrackd_cache import ConntrackdCache
-from lvskeeper.daemon.director.sync.conntrackd_process import (
-    ConntrackdProcess,
-    Starter,
-    State,
-    link_text,
-)
+from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess, Starter, State
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.leftover_entries import LeftoverEntries
 from lvskeeper.daemon.director.sync.stale_copies import StaleCopies
-from lvskeeper.daemon.director.sync.sync_reports import ErrorReport, describe_risks, full_report
-from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
+from lvskeeper.daemon.director.sync.sync_reports import ErrorReport
+from lvskeeper.daemon.director.sync.sync_status import Exchange, SyncStatus
+from lvskeeper.daemon.director.sync.takeover_hold_report import Held
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
@@ -50,7 +46,6 @@ from lvskeeper.kernel.conntrack.beacon import Beacon
 from lvskeeper.kernel.conntrack.conntrackd import Request
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.kernel.conntrack.table_size import entries
-from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.views.director import IpvsProcessView, StateSyncView
 from lvskeeper.typing_compat import override
@@ -62,8 +57,6 @@ RESTART_DELAY: Final = 1.0
 """Seconds for which a new master keeps receiving before its conntrackd is restarted."""
 TRANSFER_TIMEOUT: Final = 10.0
 """Longest time in seconds that a role change waits for a running transfer to end."""
-READY_DELAY: Final = 3.5
-"""Seconds until the master knows that a backup is ready; it refuses a handover before that."""
 
 
 @final
@@ -86,11 +79,10 @@ class ConntrackSync(Component):
         *awaits_renewal* says whether the renewal of IPVS has yet to read the ended connections.
         """
         super().__init__(director)
-        self._ipvs = ipvs
         self._young = young
-        self._holds = TakeoverHoldReport(self._emit, held)
         self._process = ConntrackdProcess(self._emit, director.run_dir, start, spare_dir)
         self._cache = ConntrackdCache(self._process, young)
+        self._status = SyncStatus(self._emit, self._process, ipvs, young, held)
         self.cut_off: Final = CutOffWatch()
         self._traffic = ClientTraffic()
         self._errors = ErrorReport(self._emit)
@@ -122,10 +114,9 @@ class ConntrackSync(Component):
         """Entries and their changes that have come from the peer."""
         self._receiving = False
         """Whether more than BACKLOG entries arrived between the last two polls."""
-        self._outlook = Outlook()
         self._watch = PeerWatch()
         self._figures = Figures()
-        self._figures_at = self._ready_at = -inf
+        self._figures_at = -inf
         self._next_refresh = 0.0
 
     @property
@@ -184,7 +175,7 @@ class ConntrackSync(Component):
     @property
     def has_connections(self) -> bool:
         """Whether the connections of the peer have arrived here."""
-        return self._spec is not None and self._outlook.is_filled
+        return self._spec is not None and self._status.outlook.is_filled
 
     @override
     def works_with(self, kernel: Traits | None) -> bool:
@@ -235,34 +226,20 @@ class ConntrackSync(Component):
 
     def view(self, now: float) -> StateSyncView | None:
         """Return the state at the time *now*; ``None`` if state sync is not configured."""
-        if self._spec is None:
-            return None
-        figures, risks = self._figures, self._risks(self._spec)
-        return StateSyncView(
-            link=link_text(self._spec),
-            age=max(0.0, now - self._figures_at) if isfinite(self._figures_at) else None,
-            running=self._running,
+        return None if self._spec is None else self._status.view(self._exchange(self._spec), now)
+
+    def _exchange(self, spec: StateSyncSpec) -> Exchange:
+        return Exchange(
+            spec=spec,
+            figures=self._figures,
+            figures_at=self._figures_at,
             peer=self._watch.there,
             active=self._active,
-            keeps=None if risks is None else not risks,
-            doubts=tuple(self._describe_risks(risks or ())),
-            own=figures.own,
+            wanted_part=self._part(spec),
             from_peer=self._from_peer(),
-            behind=figures.unconfirmed,
-            sent=figures.sent,
-            received=figures.received,
-            lost=figures.lost,
-            refused=figures.failed,
-            errors=figures.errors,
-            overruns=figures.overruns,
-            ipvs=self._ipvs.running,
+            withholds=self._withholds,
+            copies_nat=self._copies_nat,
         )
-
-    def _risks(self, spec: StateSyncSpec) -> tuple[Risk, ...] | None:
-        """Return the risks of a fail-over; ``None`` while a new role is not yet in effect."""
-        waits = self._running and spec.tracks and self._part(spec) is not self._process.part
-        waits |= self.is_backup and self._figures_at < self._ready_at
-        return None if waits and not self._outlook.risks else self._outlook.risks
 
     def _from_peer(self) -> int:
         # conntrackd's counters alone are inexact: some entries arrive as updates, and some expire.
@@ -281,7 +258,7 @@ class ConntrackSync(Component):
         After a take-over, the connections from the peer become this director's own, so that a
         restarted peer receives them. A director that stops being master must stop sending at once.
         """
-        active, others = role.master, role.others
+        active, others, now = role.master, role.others, asyncio.get_running_loop().time()
         self._role_changed |= role.alone and not self._is_alone
         if (role.masters, role.alone) != (self._masters, self._is_alone):
             self._note_reassignment()
@@ -292,12 +269,12 @@ class ConntrackSync(Component):
         if active or others:
             self._stale.stop()
         if active and self._active is False and self._spec is not None:
-            self._report_take_over(self._spec)
+            self._status.report_take_over(self._exchange(self._spec), now)
             self._young.resume()
         if (active, others) != (self._active, self._others):
             self._role_changed |= active is not self._active
             # The first role is no take-over: this director has served all the time.
-            self._role_since = -inf if self._active is None else asyncio.get_running_loop().time()
+            self._role_since = -inf if self._active is None else now
             self._active, self._others = active, others
             self._leftovers.follow_role(is_backup=not (active or others))
             self._new_role.set()
@@ -353,17 +330,8 @@ class ConntrackSync(Component):
     @override
     def report(self) -> None:
         """Report the current state; nothing if state sync is not configured."""
-        if view := self.view(self._figures_at):
-            self._emit(full_report(view, self._figures, entries()))
-
-    def _report_take_over(self, spec: StateSyncSpec) -> None:
-        now = asyncio.get_running_loop().time()
-        self._emit(
-            events.StateSyncTookOver(
-                self._from_peer(), self._figures.own, self._ipvs.running,
-                self._holds.begin(spec.hold, now), self._in_words(self._outlook.risks or ()),
-            )
-        )  # fmt: skip
+        if self._spec is not None:
+            self._status.report(self._exchange(self._spec))
 
     async def poll(self) -> None:
         """Start conntrackd if needed, report changes, and refresh the peer when due.
@@ -375,12 +343,11 @@ class ConntrackSync(Component):
             if self._must_switch:
                 self._must_switch, wanted = False, self._wanted
                 await self._process.switch_to(wanted)
-                self._spec, self._watch, self._outlook = wanted, PeerWatch(), Outlook()
+                self._spec, self._watch, self._status.outlook = wanted, PeerWatch(), Outlook()
                 await self.close()
             if self._spec is None:
                 return
             now = asyncio.get_running_loop().time()
-            self._holds.poll(now)
             received = self.received
             try:
                 if not self._running and now >= self._process.next_try:
@@ -399,7 +366,7 @@ class ConntrackSync(Component):
                 self._process.lose(for_operator(error), now)
                 if self._process.part is not self._part(self._spec):
                     self._process.kill()
-            self._update_outlook(self._spec, now)
+            self._status.update(self._exchange(self._spec), now)
             self._offer_beacon()
 
     @property
@@ -411,7 +378,7 @@ class ConntrackSync(Component):
     def _offer_beacon(self) -> None:
         """Keep a beacon exactly while conntrackd has every connection of the pair."""
         is_complete = self._cache.is_complete and not self._role_changed
-        is_complete &= {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self._outlook.risks or ())
+        is_complete &= {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self._status.outlook.risks or ())
         is_master = self._running and self._process.part is ExchangeRole.MASTER
         if self._uses_beacon and is_master and self._is_alone and is_complete:
             self._beacon.place()
@@ -430,7 +397,7 @@ class ConntrackSync(Component):
     async def _follow_stale(self, beacon: int | None, now: float) -> None:
         is_empty = self.is_backup and self._watch.awaits_first_entry(self._figures, now)
         if (is_empty and self._uses_beacon) or self._stale.delays_readiness(now):
-            self._outlook.on_refill(now)
+            self._status.outlook.on_refill(now)
         if self._stale.on_poll(beacon, self._figures, now, has_peer=bool(self._watch.there)):
             await self._process.control.query(Request.PULL_FROM_PEER)
 
@@ -454,42 +421,12 @@ class ConntrackSync(Component):
         """Send conntrackd's cache, if :attr:`reassigned_at` is still *since*."""
         async with self._polling:
             if self._running and self.reassigned_at == since:
-                self._outlook.on_refresh(entries(), asyncio.get_running_loop().time())
+                self._status.outlook.on_refresh(entries(), asyncio.get_running_loop().time())
                 await self._process.control.query(Request.SEND_BULK)
 
     def note_deleted_copies(self) -> None:
         """Note that copies are missing here, and that it is too early for another :meth:`pull`."""
-        self._outlook.on_deleted_copies(asyncio.get_running_loop().time())
-
-    def _update_outlook(self, spec: StateSyncSpec, now: float) -> None:
-        facts = Facts(
-            running=self._running,
-            peer=self._watch.there,
-            figures=self._figures,
-            unsynced=self._ipvs.lacking,
-            tracks=spec.tracks,
-            direct=self._ipvs.reaches_peer if spec.direct or self._ipvs.carries_nat else True,
-            delayed=self._young.is_late,
-            entries=entries(),
-            untracked=self._copies_nat and read_number(COPIES.name) == 0,
-            withholds=self._withholds,
-        )
-        has_changed = self._outlook.on_poll(facts, now)
-        if not self._outlook.is_filled:
-            self._ready_at = now + READY_DELAY
-        if not has_changed:
-            return
-        if self._outlook.risks:
-            self._emit(events.StateSyncCuts(self._in_words(self._outlook.risks)))
-        else:
-            self._emit(events.StateSyncKeeps(self._figures.own))
-
-    def _in_words(self, risks: Iterable[Risk]) -> str:
-        return "; ".join(self._describe_risks(risks))
-
-    def _describe_risks(self, risks: Iterable[Risk]) -> Iterator[str]:
-        delays = bool(self._spec and self._spec.copy_after)
-        return describe_risks(risks, self._process.reason, self._ipvs.way, delays=delays)
+        self._status.outlook.on_deleted_copies(asyncio.get_running_loop().time())
 
     @override
     async def remove(self) -> None:
@@ -510,7 +447,7 @@ class ConntrackSync(Component):
         self._watch = PeerWatch()
         await self._start(spec)
         if self._process.part is ExchangeRole.BACKUP:
-            self._outlook.on_refill(asyncio.get_running_loop().time())
+            self._status.outlook.on_refill(asyncio.get_running_loop().time())
 
     async def _find_sources(self) -> bool:
         """Update the source addresses of checks; return whether they have changed."""
@@ -555,7 +492,7 @@ class ConntrackSync(Component):
         if self._process.part is not ExchangeRole.BACKUP:
             self._sentinel.remove()
         elif self._sentinel.was_flushed():
-            self._outlook.on_refill(now, flushed=True)
+            self._status.outlook.on_refill(now, flushed=True)
             await self._process.control.query(Request.PULL_FROM_PEER)
 
     async def _register_own(self, *, is_new: bool = False) -> None:
@@ -588,7 +525,7 @@ class ConntrackSync(Component):
         if not self.is_backup:  # conntrackd would send the deletions
             return
         if spec.copy_after:  # otherwise there are hardly any
-            self._outlook.on_refill(now)
+            self._status.outlook.on_refill(now)
         if leftovers.needs_copies:
             await self._process.control.query(Request.PULL_FROM_PEER)
             leftovers.needs_copies = False
@@ -622,7 +559,7 @@ class ConntrackSync(Component):
             # The peer may have restarted, or have missed more than conntrackd can retransmit.
             await self._register_own()
             if self._process.part is ExchangeRole.BACKUP:
-                self._outlook.on_refill(now)
+                self._status.outlook.on_refill(now)
                 if was_silent:  # the request at the start was lost
                     await self._process.control.query(Request.PULL_FROM_PEER)
         elif news is False:
@@ -641,6 +578,6 @@ class ConntrackSync(Component):
         before a fail-over.
         """
         if self._next_refresh and self._watch.there and not self.cut_off.withholds:
-            self._outlook.on_refresh(self._figures.own, now)
+            self._status.outlook.on_refresh(self._figures.own, now)
             await self._send_own()
         self._next_refresh = now + refresh_pause(self._figures.own, kernel.shortest_timeout())
