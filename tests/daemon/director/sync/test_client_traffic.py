@@ -4,12 +4,13 @@ import asyncio
 import socket
 
 import pytest
-from support.pair.sync_pair import FRONT, VIP, VIP6, Pair
+from support.pair.sync_pair import FRONT, SERVER_ADDRESS, VIP, VIP6, Pair
 from support.waiting import until
 
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync.client_traffic import ClientTraffic
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.kernel.network.ip_signs import MAX_WATCHED
 from lvskeeper.units import parse_address
 
 pytestmark = pytest.mark.root
@@ -35,5 +36,22 @@ def test_only_packets_of_other_machines_to_a_virtual_address_count(tmp_path, vip
         send(pair, "client", VIP6.replace("::", ":0:1::"))
         assert not traffic.has_arrived()
         send(pair, "client", vip)
+        asyncio.run(until(traffic.has_arrived))
+        asyncio.run(traffic.stop())
+
+
+@pytest.mark.ipvs
+@pytest.mark.parametrize(("others", "fwmark"), [(MAX_WATCHED, 0), (0, 7)])
+def test_ipvs_counts_the_clients_of_addresses_that_are_not_watched(tmp_path, others, fwmark):
+    addresses = [parse_address(text) for text in (VIP, *(f"10.8.0.{n}" for n in range(others)))]
+    places = [{"fwmark": fwmark}] if fwmark else [{"address": vip, "port": 53} for vip in addresses]
+    keys = tuple(ServiceKey(Family.of(addresses[0]), Protocol.UDP, **place) for place in places)
+    with Pair(tmp_path) as pair, pair.inside("a"):
+        pair.run("a", f"ipvsadm -A -u {VIP}:53 && ipvsadm -a -u {VIP}:53 -r {SERVER_ADDRESS}")
+        traffic = ClientTraffic()
+        traffic.start(DirectorSpec(virtual_servers=(VirtualServerSpec("dns", keys, "rr", ()),)))
+        send(pair, "client", FRONT["a"])
+        assert not traffic.has_arrived()
+        send(pair, "client", VIP)
         asyncio.run(until(traffic.has_arrived))
         asyncio.run(traffic.stop())
