@@ -264,10 +264,12 @@ class PeerWatch:
         self._last_packet, self._found_at = 0.0, -inf
         self.there: bool | None = None
         """``None`` while unknown."""
+        self.has_beacon = False
+        """Whether a beacon has come since the peer's return; a master that withholds has none."""
 
-    def awaits_first_entry(self, figures: Figures, now: float) -> bool:
+    def awaits_transfer(self, now: float) -> bool:
         """Return whether the transfer may be yet to begin; an idle master first checks its peer."""
-        return not (figures.injected or figures.updated) and now < self._found_at + PEER_TIMEOUT
+        return not self.has_beacon and now < self._found_at + PEER_TIMEOUT
 
     def on_figures(self, figures: Figures, now: float) -> bool | None:
         """Process the figures at *now*; return true if the peer appeared, false if it is gone.
@@ -282,7 +284,7 @@ class PeerWatch:
                 self.there, self._found_at = True, now
             return True if came else None
         if now - self._last_packet >= PEER_TIMEOUT and self.there is not False:
-            self.there = False
+            self.there = self.has_beacon = False
             return False
         return None
 

@@ -5,7 +5,8 @@ would replace the peer's connections. So a take-over, a silent peer and entries 
 raise a doubt, and a client's packet settles it.
 
 A master without clients withholds its entries, and asks for the peer's. Only a master has any to
-send, so the doubt ends when the peer is there and sends none.
+send, so the doubt ends when the peer is there and sends none. Only the entries of clients count: a
+peer that has booted while it was cut off sends its own flows, and needs all connections.
 
 A master with clients has the current connections. If it gives way when the network returns, it must
 send them first: VRRP is often quicker than conntrackd, whose restart as a backup would lose them.

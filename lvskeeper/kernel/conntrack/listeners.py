@@ -6,8 +6,10 @@ from typing import Final
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER
 
 _SOCKETS: Final = Path("/proc/thread-self/net/netlink")
-_NEW, DESTROY = 1 << 0, 1 << 2
+NEW, UPDATE, DESTROY = 1 << 0, 1 << 1, 1 << 2
 """Multicast groups, from ``nfnetlink_compat.h``."""
+UNCOUNTED: Final[set[int]] = set()
+"""The inodes of this process's listeners that need no event of a packet."""
 
 
 def count_listeners() -> int | None:
@@ -17,6 +19,7 @@ def count_listeners() -> int | None:
     except OSError:
         return None
     return sum(
-        int(protocol) == NETLINK_NETFILTER and bool(int(groups, 16) & (_NEW | DESTROY))
-        for _, protocol, _, groups, *_ in rows
+        int(protocol) == NETLINK_NETFILTER and bool(int(groups, 16) & (NEW | DESTROY))
+        for _, protocol, _, groups, *_, inode in rows
+        if int(inode) not in UNCOUNTED
     )

@@ -21,7 +21,7 @@ from lvskeeper.core.fullnat.conntrackd import MIN_REFRESH_INTERVAL
 from lvskeeper.core.fullnat.second_master import SETTLING_TIME
 from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.conntrack.deleted_copies import DeletedCopies
+from lvskeeper.kernel.conntrack.copy_events import DeletedCopies
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST
 from lvskeeper.lab import warm
 from lvskeeper.lab.clients.longlived import connect_in
@@ -29,6 +29,7 @@ from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.pair import ECHO, VIP4, VIP6
 from lvskeeper.lab.synced import COOKIES, OVER6, PERSISTENT, SyncedPair, wait_until
+from lvskeeper.lab.topology import CLIENT4
 from lvskeeper.observe.events.fullnat import RulesetRepaired
 from lvskeeper.observe.views.director import StateSyncView
 
@@ -282,6 +283,36 @@ def test_a_second_master_without_clients_replaces_no_connection(site: SyncedPair
     assert not {2700, 2701} & inside(site.pair.lab.directors[0].name, ports_of_copies)
     for client in (earlier, later):
         ask_once(client)
+
+
+@pytest.mark.long
+def test_an_idle_master_sends_to_a_peer_that_has_booted_without_clients(site: SyncedPair) -> None:
+    def has_copy_after_a_query():
+        with inside(space, lambda: socket.socket(type=socket.SOCK_DGRAM)) as own:
+            own.sendto(b"?", (CLIENT4, 53))
+        return 2800 in inside(space, ports_of_copies)
+
+    if site.active != 2:
+        hand_over(site)
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    client, space = connect_from(site, 2800, 80), site.pair.lab.directors[0].name
+    mark = time.monotonic()
+    site.stop(1)
+    site.clear(1)
+    site.pair.lab.cut(1, seen=False)
+    for number in site.pair.daemons:
+        site.run(number, "nft", SILENCE.replace("output", "input"))
+    site.pair.daemons[1].start()
+    for daemon in site.pair.daemons.values():
+        daemon.wait_for("state_sync_peer_lost", since=mark, timeout=TIMEOUT)
+    site.taken_by(1)
+    assert not has_copy_after_a_query()
+    for number in site.pair.daemons:
+        site.run(number, "nft", "delete table inet silence")
+    wait_until(has_copy_after_a_query, "the peer's own flows do not count as clients")
+    site.pair.lab.mend(1)
+    site.served_by(1)
+    ask_once(client)
 
 
 def test_a_restarted_backup_that_says_yes_can_take_a_handover(site: SyncedPair) -> None:

@@ -27,7 +27,7 @@ from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.sync.check_sources import check_sources
-from lvskeeper.daemon.director.sync.client_traffic import ClientTraffic
+from lvskeeper.daemon.director.sync.client_traffic import ClientTraffic, PeerClients
 from lvskeeper.daemon.director.sync.conntrackd_cache import ConntrackdCache
 from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess, Starter, State
 from lvskeeper.daemon.director.sync.ended_connections import SHARE, EndedConnections
@@ -84,7 +84,7 @@ class ConntrackSync(Component):
         self._cache = ConntrackdCache(self._process, young)
         self._status = SyncStatus(self._emit, self._process, ipvs, young, held)
         self.cut_off: Final = CutOffWatch()
-        self._traffic = ClientTraffic()
+        self._traffic, self._peer_clients = ClientTraffic(), PeerClients()
         self._errors = ErrorReport(self._emit)
         self._polling = asyncio.Lock()
         self._spec: StateSyncSpec | None = None
@@ -281,9 +281,14 @@ class ConntrackSync(Component):
             self._free_ports()
 
     def _watch_for_clients(self) -> None:
+        # A mere gateway has no address at which its clients could be seen.
+        if watches := self._is_alone and self._uses_beacon and bool(self._applied.virtual_servers):
+            self._peer_clients.start()
+        else:
+            self._peer_clients.stop()
         self.cut_off.follow_role(
             asyncio.get_running_loop().time(),
-            is_alone=self._is_alone and self._uses_beacon,
+            is_alone=watches,
             sends=self._active is None or not self.is_backup,  # the first role is no take-over
         )
         if self.cut_off.may_be_cut_off:
@@ -294,6 +299,7 @@ class ConntrackSync(Component):
         if traffic.has_arrived():
             watch.on_client()
         was_known = watch.has_second_master
+        has_entries = self._peer_clients.take(self._applied, has_entries=has_entries)
         if watch.on_poll(now, has_packets=has_packets, has_entries=has_entries):
             await self._process.control.query(Request.PULL_FROM_PEER)
         if watch.has_second_master and not was_known:
@@ -395,8 +401,9 @@ class ConntrackSync(Component):
             await self._stale.note_gap()
 
     async def _follow_stale(self, beacon: int | None, now: float) -> None:
-        is_empty = self.is_backup and self._watch.awaits_first_entry(self._figures, now)
-        if (is_empty and self._uses_beacon) or self._stale.delays_readiness(now):
+        self._watch.has_beacon |= beacon is not None
+        waits = self.is_backup and self._watch.awaits_transfer(now)
+        if (waits and self._uses_beacon) or self._stale.delays_readiness(now):
             self._status.outlook.on_refill(now)
         if self._stale.on_poll(beacon, self._figures, now, has_peer=bool(self._watch.there)):
             await self._process.control.query(Request.PULL_FROM_PEER)
@@ -441,6 +448,7 @@ class ConntrackSync(Component):
         self._stale.stop()
         self._sentinel.remove()
         self._beacon.close()
+        self._peer_clients.stop()
         await self._traffic.stop()
 
     async def _come_up(self, spec: StateSyncSpec) -> None:

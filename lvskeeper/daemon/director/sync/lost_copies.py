@@ -14,7 +14,7 @@ from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.errors import for_operator
-from lvskeeper.kernel.conntrack.deleted_copies import DeletedCopies
+from lvskeeper.kernel.conntrack.copy_events import DeletedCopies
 from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.typing_compat import override
 

@@ -1,15 +1,16 @@
-"""Which packets show a master that it has clients."""
+"""What shows a master that it has clients, or that its peer has."""
 
 import asyncio
 import socket
 
 import pytest
-from support.pair.sync_pair import FRONT, SERVER_ADDRESS, VIP, VIP6, Pair
+from support.pair.sync_pair import FRONT, FRONT6, SERVER_ADDRESS, SERVER_ADDRESS6, VIP, VIP6, Pair
 from support.waiting import until
 
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
-from lvskeeper.daemon.director.sync.client_traffic import ClientTraffic
+from lvskeeper.daemon.director.sync.client_traffic import ClientTraffic, PeerClients
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
+from lvskeeper.kernel.conntrack.listeners import count_listeners
 from lvskeeper.kernel.network.ip_signs import MAX_WATCHED
 from lvskeeper.units import parse_address
 
@@ -55,3 +56,28 @@ def test_ipvs_counts_the_clients_of_addresses_that_are_not_watched(tmp_path, oth
         send(pair, "client", VIP)
         asyncio.run(until(traffic.has_arrived))
         asyncio.run(traffic.stop())
+
+
+@pytest.mark.parametrize(
+    ("vip", "front", "server"), [(VIP, FRONT, SERVER_ADDRESS), (VIP6, FRONT6, SERVER_ADDRESS6)]
+)
+def test_only_copies_for_a_virtual_address_show_clients_of_the_peer(tmp_path, vip, front, server):
+    def counts(port, entry, action="-I", *, has_entries=True):
+        flow = f"-p udp -s {front['b']} --sport {port} --dport 53 -d {entry}"
+        pair.run("a", f"conntrack {action} {flow} --timeout 100")
+        return clients.take(spec, has_entries=has_entries)
+
+    address = parse_address(vip)
+    key = ServiceKey(Family.of(address), Protocol.UDP, address, 53)
+    spec = DirectorSpec(virtual_servers=(VirtualServerSpec("dns", (key,), "rr", ()),))
+    nat = f"--dst-nat {server}"
+    with Pair(tmp_path) as pair, pair.inside("a"):
+        clients = PeerClients()
+        clients.start()
+        assert count_listeners() == 0
+        assert not counts(1, f"{vip} {nat}", has_entries=False)
+        assert not counts(2, server)
+        assert not counts(3, f"{front['b']} {nat}")  # such as a port of a container
+        assert counts(4, f"{vip} {nat}")
+        assert counts(4, vip, "-U")
+        clients.stop()

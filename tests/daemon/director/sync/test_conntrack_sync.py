@@ -47,6 +47,7 @@ from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
 from lvskeeper.kernel.conntrack import conntrackd as kernel
+from lvskeeper.kernel.conntrack.beacon import Beacon
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.conntrack.ended_entries import forget_leftovers, mark_ended
@@ -935,7 +936,7 @@ def test_the_copy_of_an_ended_connection_does_not_count_as_hidden(pair):
         assert not asyncio.run(young.has_hidden())
 
 
-def test_a_backup_that_has_booted_waits_for_the_first_entry(pair, monkeypatch):
+def test_a_backup_that_has_booted_waits_for_the_beacon(pair, monkeypatch):
     monkeypatch.setattr(pure, "PEER_TIMEOUT", 10 * LIMIT)
     monkeypatch.setattr(sync_readiness, "REFILL_END_DELAY", 0)
 
@@ -943,12 +944,15 @@ def test_a_backup_that_has_booted_waits_for_the_first_entry(pair, monkeypatch):
         async with serving(pair) as servers, both(pair, by_vrrp=True) as sides:
             backup, flow = sides["b"].keeper, Flow(pair, servers, ECHO, 0)
             await flow.open()
+            sides["a"].keeper.follow_role(SyncRole(master=True))
+            await until(lambda: pair.known("b") == 1)
             for _ in range(3):
                 await backup.poll()
             assert not backup.has_connections
-            sides["a"].keeper.follow_role(SyncRole(master=True))
-            await until(lambda: backup.has_connections)
-            assert pair.known("b") == 1
+            with contextlib.closing(Beacon()) as beacon:
+                with pair.inside("a"):
+                    beacon.place()
+                await until(lambda: backup.has_connections)
             await flow.close()
 
     with pair.inside("b"):
