@@ -25,6 +25,8 @@ MAX_PEERS: Final = 64
 
 _VERSION: Final = 1
 _NODE: Final = Struct("!Q?")
+_HAS_FORWARDED: Final = 0
+"""The id under which a beat lists that flag, because every release skips unknown nodes."""
 _CONNECTION: Final = Struct("!BBHIHHHHII")
 """``struct ip_vs_sync_v4`` and ``v6`` up to their addresses."""
 _PER_MESSAGE: Final = 16
@@ -47,6 +49,8 @@ class Beat(NamedTuple):
     """Whether its sync daemons run."""
     peers: Mapping[int, bool]
     """The nodes whose beats reach the sender, and whether it has sent each all its connections."""
+    has_forwarded: bool = False
+    """Whether its IPVS has had a packet since it last was in step with one of them."""
 
 
 class OpenConnection(NamedTuple):
@@ -63,6 +67,8 @@ class OpenConnection(NamedTuple):
 def encode_beat(sync_id: int, beat: Beat) -> bytes:
     """Return the message of *beat*."""
     nodes = [(beat.node, beat.ready), *beat.peers.items()]
+    if beat.has_forwarded:
+        nodes.append((_HAS_FORWARDED, True))
     return _message(sync_id, 0, MARK + b"".join(_NODE.pack(*node) for node in nodes))
 
 
@@ -72,8 +78,10 @@ def decode_beat(sync_id: int, data: bytes) -> Beat | None:
     nodes = body.removeprefix(MARK)
     if nodes in {body, b""} or len(nodes) % _NODE.size or data != _message(sync_id, 0, body):
         return None
-    (node, ready), *peers = _NODE.iter_unpack(nodes)
-    return Beat(node, ready, dict(peers))
+    (node, ready), *others = _NODE.iter_unpack(nodes)
+    peers = dict(others)
+    has_forwarded = peers.pop(_HAS_FORWARDED, False)
+    return Beat(node, ready, peers, has_forwarded)
 
 
 def encode_probe(sync_id: int) -> bytes:

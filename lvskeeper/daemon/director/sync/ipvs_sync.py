@@ -221,8 +221,9 @@ class IpvsSync(Component):
             is_pair = spec.state_sync.by_vrrp
             await self._link.fill_peers(
                 spec,
+                self._director.client.timeouts,
                 serving=role.master or role.others or not is_pair,
-                nat_timeout=self._director.client.timeouts().tcp if self.carries_nat else 0,
+                carries_nat=self.carries_nat,
                 split_since=self._role_since if is_pair and not role.alone else inf,
             )
 

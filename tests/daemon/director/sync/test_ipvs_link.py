@@ -9,7 +9,7 @@ import pytest
 from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
-from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
 from lvskeeper.core.ipvs.sync_messages import PORT
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync import ipvs_link
@@ -38,7 +38,9 @@ class Site:
         """Let the peer come and be cut off; return whether it has got the connection."""
         link = self.link
         await until(lambda: link.exchange_beats(ready=True) or link._peers.unfilled())
-        await link.fill_peers(self._spec, serving=True, **facts)
+        await link.fill_peers(
+            self._spec, lambda: Timeouts(LIFETIME, 120, 300), serving=True, **facts
+        )
         await until(lambda: link.exchange_beats(ready=True) or link.works)
         link._peers.on_beats((), inf)
         link._socket.send(b"end")
@@ -67,8 +69,8 @@ async def test_a_listing_that_reaches_its_time_limit_is_partial(site, monkeypatc
 
 async def test_nat_goes_to_a_new_peer_and_not_to_a_peer_that_was_cut_off(site):
     site.connect(Forward.NAT)
-    assert await site.meet(nat_timeout=LIFETIME)
-    assert not await site.meet(nat_timeout=LIFETIME)
+    assert await site.meet(carries_nat=True)
+    assert not await site.meet(carries_nat=True)
 
 
 async def test_nat_with_copies_is_left_to_conntrackd(site):
@@ -81,7 +83,7 @@ async def test_nat_with_copies_is_left_to_conntrackd(site):
 )
 async def test_of_nat_a_peer_gets_only_recent_tcp_to_a_held_address_without_a_mark(site, doubt):
     site.connect(Forward.NAT, **doubt)
-    assert not await site.meet(nat_timeout=LIFETIME)
+    assert not await site.meet(carries_nat=True)
 
 
 async def test_a_peer_that_was_cut_off_gets_dr_of_its_own_vip_only_after_a_move(site):
