@@ -1,39 +1,17 @@
 """Decides from heartbeats whether this director and its peer have each other's connections."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from math import inf
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, Beat
 
 PEER_TIMEOUT: Final = 5.0
 """Seconds after which a peer without a beat is gone."""
-FAILURE_DELAY: Final = 1.25
-"""Seconds after its last beat by which a link has failed; a little more than between two beats."""
-
-
-@final
-class Gap(NamedTuple):
-    """A time in which this director and a running peer were cut off from each other.
-
-    A peer that has forwarded may have seen the end of connections that are still open here.
-    """
-
-    began: float
-    has_forwarded: bool
-    peer_has_forwarded: bool
-
-    def needs_sending(self, used_at: float, *, is_held: bool, split_since: float) -> bool:
-        """Return whether the peer gets an entry whose last packet or message came at *used_at*.
-
-        *is_held* says whether this director has its VIP. Since *split_since*, it has been master of
-        the same part of the instances.
-        """
-        if split_since < self.began - PEER_TIMEOUT:  # a failure in one direction shows that late
-            return is_held
-        if not self.peer_has_forwarded:
-            return True
-        return self.has_forwarded and (is_held or used_at > self.began + FAILURE_DELAY)
+MIN_SILENCE: Final = 2.5
+"""Seconds after the last beat. A packet that is noted earlier may have come before the failure."""
+MAX_STRAY: Final = 3
+"""Seconds in which clients may reach a returning director before it meets its peer."""
 
 
 @final
@@ -45,13 +23,18 @@ class SyncPeers:
         self._beats: dict[int, tuple[Beat, float]] = {}
         self._filled: set[int] = set()
         """The peers that have got all connections."""
-        self._in_step_at: dict[int, float] = {}
-        """The last beat in step, of the latest peers; a restarted peer has a new id."""
-        self._changed, self._forwarded_at = now, -inf
+        self._changed = now
+        self._in_step_at, self._served = inf, 0
 
-    def on_forwarded(self, now: float) -> None:
-        """Note that IPVS has had a packet since the last beat of this director."""
-        self._forwarded_at = now
+    def on_served(self, now: float) -> None:
+        """Note that this master of all instances has had a client since its last beat."""
+        if now > self._in_step_at + MIN_SILENCE:
+            self._served += 1
+
+    def is_outdated(self) -> bool:
+        """Return whether only a returning peer has had clients, and has seen connections end."""
+        served = max((self._beats[node][0].served for node in self.unfilled()), default=0)
+        return self._served < served and self._served <= MAX_STRAY
 
     def on_beats(self, beats: Iterable[Beat], now: float) -> None:
         """Process the *beats* since the last call."""
@@ -65,25 +48,13 @@ class SyncPeers:
             node: last for node, last in self._beats.items() if now - last[1] < PEER_TIMEOUT
         }
         self._filled &= self._reached()
-        for node in self._in_step():
-            self._in_step_at[node] = self._beats[node][1]
-        while len(self._in_step_at) > MAX_PEERS:
-            del self._in_step_at[min(self._in_step_at, key=self._in_step_at.__getitem__)]
+        if any(self._beats[node][1] == now for node in self._in_step()):
+            self._in_step_at, self._served = now, 0
 
     def beat(self, *, ready: bool) -> Beat:
         """Return this director's beat."""
         peers = {node: node in self._filled for node in self._beats}
-        since = min((self._in_step_at.get(node, inf) for node in peers), default=inf)
-        return Beat(self._node, ready, peers, has_forwarded=self._forwarded_at >= since)
-
-    def gap_of(self, nodes: Collection[int]) -> Gap | None:
-        """Return how the :meth:`unfilled` *nodes* were cut off; ``None`` if any is new."""
-        began = min(self._in_step_at.get(node, -inf) for node in nodes)
-        if began == -inf:
-            return None
-        # A packet from just before the failure is noted one beat later.
-        has_forwarded = self._forwarded_at > began + 2 * FAILURE_DELAY
-        return Gap(began, has_forwarded, any(self._beats[node][0].has_forwarded for node in nodes))
+        return Beat(self._node, ready, peers, self._served)
 
     def unfilled(self) -> set[int]:
         """Return the peers that need all connections: IPVS syncs a connection only on a packet."""

@@ -1,15 +1,14 @@
 """Beats between two directors, and what each concludes from them."""
 
-from math import inf
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, Beat, decode_beat, encode_beat
+from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, MAX_SERVED, Beat, decode_beat, encode_beat
 from lvskeeper.core.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
 
-NODES = st.integers(1, 2**64 - 1)
+NODES = st.integers(MAX_SERVED + 1, 2**64 - 1)
+SECONDS = st.integers(0, MAX_SERVED)
 LATER = int(PEER_TIMEOUT) + 2
 
 
@@ -24,7 +23,7 @@ def exchange(one, two, seconds, *, back=True, ready=True):
     return one.are_in_step(now), two.are_in_step(now)
 
 
-@given(st.builds(Beat, NODES, st.booleans(), st.dictionaries(NODES, st.booleans()), st.booleans()))
+@given(st.builds(Beat, NODES, st.booleans(), st.dictionaries(NODES, st.booleans()), SECONDS))
 def test_a_beat_arrives_as_sent_and_only_in_its_own_pair(beat):
     assert decode_beat(7, encode_beat(7, beat)) == beat
     assert decode_beat(8, encode_beat(7, beat)) is None
@@ -60,7 +59,6 @@ def test_a_restarted_peer_waits_for_all_connections():
     two.on_beats([one.beat(ready=True)], 3.0)
     one.on_beats([two.beat(ready=True)], 3.0)
     assert one.unfilled() == {3}
-    assert one.gap_of({3}) is None
     two.on_beats([one.beat(ready=True)], 4.0)
     two.on_filled(two.unfilled(), 4.0)
     assert two.are_in_step(4.0) is None
@@ -74,28 +72,26 @@ def test_a_flood_of_nodes_takes_no_more_room():
 
 
 @pytest.mark.parametrize(
-    ("own_packet", "peers_packet", "held", "others"),
+    ("own", "peers", "is_outdated"),
     [
-        pytest.param(0, 0, [5, 20], [5, 20], id="idle pair"),
-        pytest.param(11, 0, [5, 20], [5, 20], id="only the sync link failed"),
-        pytest.param(0, 20, [], [], id="a backup was cut off"),
-        pytest.param(0, 11, [], [], id="the peer's clients left at once"),
-        pytest.param(12, 20, [], [], id="a master was cut off"),
-        pytest.param(20, 20, [5, 20], [20], id="both served"),
+        pytest.param((), (), False, id="idle pair"),
+        pytest.param((), (11, 12), False, id="the peer had clients only before"),
+        pytest.param((), (20,), True, id="a backup was cut off"),
+        pytest.param((11, 12, 28, 29), range(14, 30), True, id="a master was cut off"),
+        pytest.param((20, 25), (29,), False, id="the peer was cut off"),
+        pytest.param(range(14, 30, 2), range(14, 30), False, id="both served"),
     ],
 )
-def test_which_entries_go_to_a_peer_after_a_cut_from_second_10_to_30(
-    own_packet, peers_packet, held, others
-):
+def test_the_seconds_with_clients_show_which_director_was_cut_off(own, peers, is_outdated):
     one, two = SyncPeers(1, 0.0), SyncPeers(2, 0.0)
     exchange(one, two, range(11))
-    for side, last_packet in ((one, own_packet), (two, peers_packet)):
-        side.on_forwarded(last_packet)
-        side.on_beats((), 29)
+    for side, seconds in ((one, own), (two, peers)):
+        for now in range(11, 30):
+            side.on_beats((), now)
+            if now in seconds:
+                side.on_served(now)
     two.on_beats([one.beat(ready=True)], 30)
     one.on_beats([two.beat(ready=True)], 30)
-    gap = one.gap_of(one.unfilled())
-    for is_held, sent in ((True, held), (False, others)):
-        assert [
-            at for at in (5, 20) if gap.needs_sending(at, is_held=is_held, split_since=inf)
-        ] == sent
+    assert one.is_outdated() is is_outdated
+    exchange(one, two, range(31, 35))
+    assert one.beat(ready=True).served == two.beat(ready=True).served == 0

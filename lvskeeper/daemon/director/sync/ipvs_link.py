@@ -4,20 +4,20 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from itertools import takewhile
 from math import inf
 from typing import Final, final
 
-from lvskeeper.core.ipvs.kernel_info import SyncDaemon, Timeouts
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon
 from lvskeeper.core.ipvs.sync_messages import (
     OpenConnection,
     decode_beat,
     encode_beat,
     encode_connections,
 )
-from lvskeeper.core.ipvs.sync_peers import Gap, SyncPeers
+from lvskeeper.core.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -39,7 +39,11 @@ class IpvsLink:
         self.daemon = daemon
         self._socket = SyncSocket(daemon)
         self._peers = SyncPeers(int.from_bytes(os.urandom(8)), time.monotonic())
-        self._packets = count_packets()
+        self._met: set[int] = set()
+        """The peers that last got the connections; a restarted one has a new id."""
+        self._worked_at = -inf
+        self._packets: int | None = None
+        """IPVS's counter at the last beat, if this director was master of all instances then."""
         self._informed_since = time.monotonic()
         """This director may have missed the end of a connection without a packet since then."""
         self._closed = False
@@ -55,51 +59,49 @@ class IpvsLink:
         """Whether this director and a peer have each other's connections; ``None`` if unknown."""
         return self._peers.are_in_step(time.monotonic())
 
-    def exchange_beats(self, *, ready: bool) -> None:
+    def exchange_beats(self, *, ready: bool, is_alone: bool = False) -> None:
         """Read the peers' beats, and send one; *ready* is whether the sync daemons run."""
         sync_id = self.daemon.sync_id
         beats = (decode_beat(sync_id, data) for data in self._socket.receive())
-        now, before, self._packets = time.monotonic(), self._packets, count_packets()
-        self._peers.on_beats(filter(None, beats), now)
-        if self._packets != before:
-            self._peers.on_forwarded(now)
+        self._peers.on_beats(filter(None, beats), time.monotonic())
+        packets = count_packets()
+        if self._packets not in {None, packets}:
+            self._peers.on_served(time.monotonic())
+        self._packets = packets if is_alone else None
+        if self.works:
+            self._worked_at = time.monotonic()
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
             self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
 
     async def fill_peers(
-        self,
-        spec: DirectorSpec,
-        timeouts: Callable[[], Timeouts],
-        *,
-        serving: bool,
-        carries_nat: bool = False,
-        split_since: float = inf,
+        self, spec: DirectorSpec, *, serving: bool, nat_timeout: float = 0, split_since: float = inf
     ) -> None:
         """Send the connections to peers that lack them, unless this backup has only copies.
 
-        With *carries_nat*, only IPVS knows the connections through NAT.
+        *nat_timeout* is IPVS's timeout for TCP, if only IPVS knows the connections through NAT.
         Since *split_since*, this director has been master of the same part of the instances.
 
         An outdated entry would revive a closed connection at the peer, which counts for its limits.
         """
         if not (nodes := self._peers.unfilled()):
             return
-        began, gap = time.monotonic(), self._peers.gap_of(nodes)
-        if serving:
+        began, was_cut_off = time.monotonic(), self._met.issuperset(nodes)
+        if serving and not (was_cut_off and self._peers.is_outdated()):
             # A peer that was only cut off may have served the same VIPs, and know better.
-            nat_since = self._informed_since if carries_nat and not gap else inf
+            nat_from = inf if was_cut_off or not nat_timeout else self._informed_since + nat_timeout
+            # The link still counts as working for a while after it has failed.
+            only_held = was_cut_off and split_since < self._worked_at - 2 * PEER_TIMEOUT
             listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
-            uncopied = _uncopied_connections(
-                spec, listed, timeouts(), gap=gap, nat_since=nat_since, split_since=split_since
-            )
+            uncopied = _uncopied_connections(spec, listed, nat_from=nat_from, only_held=only_held)
             found = await asyncio.to_thread(list, uncopied)
             if self._closed:
                 return
             self._cut_at = began if time.monotonic() - began >= FILL_TIMEOUT else -inf
             messages = encode_connections(self.daemon.sync_id, found)
             await asyncio.to_thread(self._socket.send_slowly, messages)
-        elif gap:
+        elif was_cut_off:
             self._informed_since = began
+        self._met = set(nodes)
         self._peers.on_filled(nodes, time.monotonic())
 
     def close(self) -> None:
@@ -111,30 +113,27 @@ class IpvsLink:
 def _uncopied_connections(
     spec: DirectorSpec,
     listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey, int]],
-    timeouts: Timeouts,
     *,
-    gap: Gap | None,
-    nat_since: float,
-    split_since: float,
+    nat_from: float = inf,
+    only_held: bool = False,
 ) -> Iterator[OpenConnection]:
     """Yield the *listed* connections that conntrackd does not copy.
 
-    One through NAT must have been used after *nat_since*, and this director must have its VIP.
+    One through NAT must expire after *nat_from*, and this director must have its VIP. With
+    *only_held*, it must have that of DR and TUN too, unless a mark routes it without VRRP.
     """
-    services, is_held = ServiceLookup(spec), cache(is_own_address)
-    lifetimes = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
+    services, is_held, moving = ServiceLookup(spec), cache(is_own_address), set(spec.moving)
     for protocol, client, virtual, server, left in listed:
         if (connection := services.connection(protocol, client, virtual, server)) is None:
             continue
-        used_at = time.monotonic() + left - lifetimes.get(protocol, IDLE_TIMEOUT)
         if connection.forward in TRANSLATING:
-            is_recent = used_at + 1 > nat_since  # the kernel rounds down
+            is_recent = time.monotonic() + left + 1 > nat_from  # the kernel rounds down
             if is_recent and _can_be_sent(connection) and is_held(virtual.address):
                 yield connection
-        elif gap is None or gap.needs_sending(
-            used_at,
-            is_held=bool(connection.fwmark) or is_held(virtual.address),  # a mark needs no address
-            split_since=split_since,
+        elif (
+            not only_held
+            or is_held(virtual.address)
+            or (connection.fwmark and virtual.address not in moving)
         ):
             yield connection
 

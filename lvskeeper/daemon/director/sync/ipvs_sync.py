@@ -211,7 +211,7 @@ class IpvsSync(Component):
             self._drop_link()
         if daemon is not None:
             self._link = self._link or IpvsLink(daemon)
-            self._link.exchange_beats(ready=not self.lacking)
+            self._link.exchange_beats(ready=not self.lacking, is_alone=self.role.alone)
 
     async def _fill_peers(self) -> None:
         spec, role = self._director.spec, self.role
@@ -221,9 +221,8 @@ class IpvsSync(Component):
             is_pair = spec.state_sync.by_vrrp
             await self._link.fill_peers(
                 spec,
-                self._director.client.timeouts,
                 serving=role.master or role.others or not is_pair,
-                carries_nat=self.carries_nat,
+                nat_timeout=self._director.client.timeouts().tcp if self.carries_nat else 0,
                 split_since=self._role_since if is_pair and not role.alone else inf,
             )
 

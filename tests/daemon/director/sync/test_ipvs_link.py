@@ -9,7 +9,7 @@ import pytest
 from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
-from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.core.ipvs.sync_messages import PORT
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync import ipvs_link
@@ -31,16 +31,14 @@ class Site:
     def connect(self, forward, vip=HELD, protocol=Protocol.TCP, fwmark=0, left=LIFETIME):
         key = ServiceKey(Family.INET, protocol, *(() if fwmark else vip), fwmark=fwmark)
         service = VirtualServerSpec(str(key), (key,), "rr", (RealServerSpec(*SERVER, forward),))
-        self._spec = DirectorSpec(virtual_servers=(service,))
+        self._spec = DirectorSpec(virtual_servers=(service,), moving=(HELD.address, OTHER.address))
         self.listed = [(protocol, CLIENT, vip, SERVER, left)]
 
     async def meet(self, **facts):
         """Let the peer come and be cut off; return whether it has got the connection."""
         link = self.link
         await until(lambda: link.exchange_beats(ready=True) or link._peers.unfilled())
-        await link.fill_peers(
-            self._spec, lambda: Timeouts(LIFETIME, 120, 300), serving=True, **facts
-        )
+        await link.fill_peers(self._spec, serving=True, **facts)
         await until(lambda: link.exchange_beats(ready=True) or link.works)
         link._peers.on_beats((), inf)
         link._socket.send(b"end")
@@ -69,8 +67,8 @@ async def test_a_listing_that_reaches_its_time_limit_is_partial(site, monkeypatc
 
 async def test_nat_goes_to_a_new_peer_and_not_to_a_peer_that_was_cut_off(site):
     site.connect(Forward.NAT)
-    assert await site.meet(carries_nat=True)
-    assert not await site.meet(carries_nat=True)
+    assert await site.meet(nat_timeout=LIFETIME)
+    assert not await site.meet(nat_timeout=LIFETIME)
 
 
 async def test_nat_with_copies_is_left_to_conntrackd(site):
@@ -83,7 +81,7 @@ async def test_nat_with_copies_is_left_to_conntrackd(site):
 )
 async def test_of_nat_a_peer_gets_only_recent_tcp_to_a_held_address_without_a_mark(site, doubt):
     site.connect(Forward.NAT, **doubt)
-    assert not await site.meet(carries_nat=True)
+    assert not await site.meet(nat_timeout=LIFETIME)
 
 
 async def test_a_peer_that_was_cut_off_gets_dr_of_its_own_vip_only_after_a_move(site):
@@ -93,3 +91,10 @@ async def test_a_peer_that_was_cut_off_gets_dr_of_its_own_vip_only_after_a_move(
     assert await site.meet(split_since=time.monotonic())
     site.connect(Forward.DR, HELD)
     assert await site.meet(split_since=-inf)
+
+
+@pytest.mark.parametrize(("vip", "is_sent"), [(HELD, True), (OTHER, False), (SERVER, True)])
+async def test_with_a_mark_only_an_address_of_vrrp_can_belong_to_the_peer(site, vip, is_sent):
+    site.connect(Forward.DR, vip, fwmark=7)
+    assert await site.meet(split_since=-inf), "a new peer gets all"
+    assert await site.meet(split_since=-inf) is is_sent
