@@ -22,8 +22,6 @@ MARK: Final = b"lvsk"
 HEADER: Final = Struct("!xBHBBxx")
 """``struct ip_vs_sync_mesg``: sync id, size, number of connections, version."""
 MAX_PEERS: Final = 64
-MAX_SERVED: Final = 255
-"""A beat lists :attr:`Beat.served` as a node with so small an id, which every release skips."""
 
 _VERSION: Final = 1
 _NODE: Final = Struct("!Q?")
@@ -49,8 +47,6 @@ class Beat(NamedTuple):
     """Whether its sync daemons run."""
     peers: Mapping[int, bool]
     """The nodes whose beats reach the sender, and whether it has sent each all its connections."""
-    served: int = 0
-    """Its seconds with clients as master of all instances, since it last was in step."""
 
 
 class OpenConnection(NamedTuple):
@@ -67,8 +63,6 @@ class OpenConnection(NamedTuple):
 def encode_beat(sync_id: int, beat: Beat) -> bytes:
     """Return the message of *beat*."""
     nodes = [(beat.node, beat.ready), *beat.peers.items()]
-    if beat.served:
-        nodes.append((min(beat.served, MAX_SERVED), False))
     return _message(sync_id, 0, MARK + b"".join(_NODE.pack(*node) for node in nodes))
 
 
@@ -78,9 +72,8 @@ def decode_beat(sync_id: int, data: bytes) -> Beat | None:
     nodes = body.removeprefix(MARK)
     if nodes in {body, b""} or len(nodes) % _NODE.size or data != _message(sync_id, 0, body):
         return None
-    (node, ready), *others = _NODE.iter_unpack(nodes)
-    peers = {peer: is_filled for peer, is_filled in others if peer > MAX_SERVED}
-    return Beat(node, ready, peers, sum(number for number, _ in others if number <= MAX_SERVED))
+    (node, ready), *peers = _NODE.iter_unpack(nodes)
+    return Beat(node, ready, dict(peers))
 
 
 def encode_probe(sync_id: int) -> bytes:

@@ -1,17 +1,12 @@
 """Decides from heartbeats whether this director and its peer have each other's connections."""
 
 from collections.abc import Iterable
-from math import inf
 from typing import Final, final
 
 from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, Beat
 
 PEER_TIMEOUT: Final = 5.0
 """Seconds after which a peer without a beat is gone."""
-MIN_SILENCE: Final = 2.5
-"""Seconds after the last beat. A packet that is noted earlier may have come before the failure."""
-MAX_STRAY: Final = 3
-"""Seconds in which clients may reach a returning director before it meets its peer."""
 
 
 @final
@@ -24,17 +19,6 @@ class SyncPeers:
         self._filled: set[int] = set()
         """The peers that have got all connections."""
         self._changed = now
-        self._in_step_at, self._served = inf, 0
-
-    def on_served(self, now: float) -> None:
-        """Note that this master of all instances has had a client since its last beat."""
-        if now > self._in_step_at + MIN_SILENCE:
-            self._served += 1
-
-    def is_outdated(self) -> bool:
-        """Return whether only a returning peer has had clients, and has seen connections end."""
-        served = max((self._beats[node][0].served for node in self.unfilled()), default=0)
-        return self._served < served and self._served <= MAX_STRAY
 
     def on_beats(self, beats: Iterable[Beat], now: float) -> None:
         """Process the *beats* since the last call."""
@@ -48,13 +32,10 @@ class SyncPeers:
             node: last for node, last in self._beats.items() if now - last[1] < PEER_TIMEOUT
         }
         self._filled &= self._reached()
-        if any(self._beats[node][1] == now for node in self._in_step()):
-            self._in_step_at, self._served = now, 0
 
     def beat(self, *, ready: bool) -> Beat:
         """Return this director's beat."""
-        peers = {node: node in self._filled for node in self._beats}
-        return Beat(self._node, ready, peers, self._served)
+        return Beat(self._node, ready, {node: node in self._filled for node in self._beats})
 
     def unfilled(self) -> set[int]:
         """Return the peers that need all connections: IPVS syncs a connection only on a packet."""
@@ -70,13 +51,9 @@ class SyncPeers:
 
         Returns ``None`` while the exchange is still starting or in progress.
         """
-        if self._in_step():
+        if any(self._beats[node][0].peers[self._node] for node in self._filled & self._reached()):
             return True
         return None if self._reached() or now - self._changed < PEER_TIMEOUT else False
-
-    def _in_step(self) -> set[int]:
-        filled = self._filled & self._reached()
-        return {node for node in filled if self._beats[node][0].peers[self._node]}
 
     def _reached(self) -> set[int]:
         return {

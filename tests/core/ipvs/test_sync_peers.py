@@ -1,14 +1,12 @@
 """Beats between two directors, and what each concludes from them."""
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, MAX_SERVED, Beat, decode_beat, encode_beat
+from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, Beat, decode_beat, encode_beat
 from lvskeeper.core.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
 
-NODES = st.integers(MAX_SERVED + 1, 2**64 - 1)
-SECONDS = st.integers(0, MAX_SERVED)
+NODES = st.integers(0, 2**64 - 1)
 LATER = int(PEER_TIMEOUT) + 2
 
 
@@ -23,7 +21,7 @@ def exchange(one, two, seconds, *, back=True, ready=True):
     return one.are_in_step(now), two.are_in_step(now)
 
 
-@given(st.builds(Beat, NODES, st.booleans(), st.dictionaries(NODES, st.booleans()), SECONDS))
+@given(st.builds(Beat, NODES, st.booleans(), st.dictionaries(NODES, st.booleans())))
 def test_a_beat_arrives_as_sent_and_only_in_its_own_pair(beat):
     assert decode_beat(7, encode_beat(7, beat)) == beat
     assert decode_beat(8, encode_beat(7, beat)) is None
@@ -69,29 +67,3 @@ def test_a_flood_of_nodes_takes_no_more_room():
     one = SyncPeers(0, 0.0)
     one.on_beats((Beat(node, True, {}) for node in range(1, 1000)), 0.0)
     assert len(one.beat(ready=True).peers) == MAX_PEERS
-
-
-@pytest.mark.parametrize(
-    ("own", "peers", "is_outdated"),
-    [
-        pytest.param((), (), False, id="idle pair"),
-        pytest.param((), (11, 12), False, id="the peer had clients only before"),
-        pytest.param((), (20,), True, id="a backup was cut off"),
-        pytest.param((11, 12, 28, 29), range(14, 30), True, id="a master was cut off"),
-        pytest.param((20, 25), (29,), False, id="the peer was cut off"),
-        pytest.param(range(14, 30, 2), range(14, 30), False, id="both served"),
-    ],
-)
-def test_the_seconds_with_clients_show_which_director_was_cut_off(own, peers, is_outdated):
-    one, two = SyncPeers(1, 0.0), SyncPeers(2, 0.0)
-    exchange(one, two, range(11))
-    for side, seconds in ((one, own), (two, peers)):
-        for now in range(11, 30):
-            side.on_beats((), now)
-            if now in seconds:
-                side.on_served(now)
-    two.on_beats([one.beat(ready=True)], 30)
-    one.on_beats([two.beat(ready=True)], 30)
-    assert one.is_outdated() is is_outdated
-    exchange(one, two, range(31, 35))
-    assert one.beat(ready=True).served == two.beat(ready=True).served == 0

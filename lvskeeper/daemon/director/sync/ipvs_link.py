@@ -21,7 +21,7 @@ from lvskeeper.core.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.kernel.ipvs.proc import count_packets, open_connections
+from lvskeeper.kernel.ipvs.proc import open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 from lvskeeper.kernel.netlink.rtnetlink import is_own_address
 
@@ -42,8 +42,6 @@ class IpvsLink:
         self._met: set[int] = set()
         """The peers that last got the connections; a restarted one has a new id."""
         self._worked_at = -inf
-        self._packets: int | None = None
-        """IPVS's counter at the last beat, if this director was master of all instances then."""
         self._informed_since = time.monotonic()
         """This director may have missed the end of a connection without a packet since then."""
         self._closed = False
@@ -59,15 +57,11 @@ class IpvsLink:
         """Whether this director and a peer have each other's connections; ``None`` if unknown."""
         return self._peers.are_in_step(time.monotonic())
 
-    def exchange_beats(self, *, ready: bool, is_alone: bool = False) -> None:
+    def exchange_beats(self, *, ready: bool) -> None:
         """Read the peers' beats, and send one; *ready* is whether the sync daemons run."""
         sync_id = self.daemon.sync_id
         beats = (decode_beat(sync_id, data) for data in self._socket.receive())
         self._peers.on_beats(filter(None, beats), time.monotonic())
-        packets = count_packets()
-        if self._packets not in {None, packets}:
-            self._peers.on_served(time.monotonic())
-        self._packets = packets if is_alone else None
         if self.works:
             self._worked_at = time.monotonic()
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
@@ -86,7 +80,7 @@ class IpvsLink:
         if not (nodes := self._peers.unfilled()):
             return
         began, was_cut_off = time.monotonic(), self._met.issuperset(nodes)
-        if serving and not (was_cut_off and self._peers.is_outdated()):
+        if serving:
             # A peer that was only cut off may have served the same VIPs, and know better.
             nat_from = inf if was_cut_off or not nat_timeout else self._informed_since + nat_timeout
             # The link still counts as working for a while after it has failed.
@@ -120,9 +114,9 @@ def _uncopied_connections(
     """Yield the *listed* connections that conntrackd does not copy.
 
     One through NAT must expire after *nat_from*, and this director must have its VIP. With
-    *only_held*, it must have that of DR and TUN too, unless a mark routes it without VRRP.
+    *only_held*, it must have that of DR and TUN too, except for a mark, which needs no address.
     """
-    services, is_held, moving = ServiceLookup(spec), cache(is_own_address), set(spec.moving)
+    services, is_held = ServiceLookup(spec), cache(is_own_address)
     for protocol, client, virtual, server, left in listed:
         if (connection := services.connection(protocol, client, virtual, server)) is None:
             continue
@@ -130,11 +124,7 @@ def _uncopied_connections(
             is_recent = time.monotonic() + left + 1 > nat_from  # the kernel rounds down
             if is_recent and _can_be_sent(connection) and is_held(virtual.address):
                 yield connection
-        elif (
-            not only_held
-            or is_held(virtual.address)
-            or (connection.fwmark and virtual.address not in moving)
-        ):
+        elif not only_held or connection.fwmark or is_held(virtual.address):
             yield connection
 
 

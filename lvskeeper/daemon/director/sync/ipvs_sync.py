@@ -211,7 +211,7 @@ class IpvsSync(Component):
             self._drop_link()
         if daemon is not None:
             self._link = self._link or IpvsLink(daemon)
-            self._link.exchange_beats(ready=not self.lacking, is_alone=self.role.alone)
+            self._link.exchange_beats(ready=not self.lacking)
 
     async def _fill_peers(self) -> None:
         spec, role = self._director.spec, self.role

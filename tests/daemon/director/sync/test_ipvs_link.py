@@ -31,7 +31,7 @@ class Site:
     def connect(self, forward, vip=HELD, protocol=Protocol.TCP, fwmark=0, left=LIFETIME):
         key = ServiceKey(Family.INET, protocol, *(() if fwmark else vip), fwmark=fwmark)
         service = VirtualServerSpec(str(key), (key,), "rr", (RealServerSpec(*SERVER, forward),))
-        self._spec = DirectorSpec(virtual_servers=(service,), moving=(HELD.address, OTHER.address))
+        self._spec = DirectorSpec(virtual_servers=(service,))
         self.listed = [(protocol, CLIENT, vip, SERVER, left)]
 
     async def meet(self, **facts):
@@ -91,10 +91,3 @@ async def test_a_peer_that_was_cut_off_gets_dr_of_its_own_vip_only_after_a_move(
     assert await site.meet(split_since=time.monotonic())
     site.connect(Forward.DR, HELD)
     assert await site.meet(split_since=-inf)
-
-
-@pytest.mark.parametrize(("vip", "is_sent"), [(HELD, True), (OTHER, False), (SERVER, True)])
-async def test_with_a_mark_only_an_address_of_vrrp_can_belong_to_the_peer(site, vip, is_sent):
-    site.connect(Forward.DR, vip, fwmark=7)
-    assert await site.meet(split_since=-inf), "a new peer gets all"
-    assert await site.meet(split_since=-inf) is is_sent
