@@ -162,6 +162,18 @@ def test_a_peer_that_falls_silent_is_lost_once_and_comes_back() -> None:
     assert watch.on_figures(Figures(received=7), 21) is True
 
 
+def test_the_wait_for_a_beacon_is_limited_and_begins_again_when_the_peer_returns() -> None:
+    watch = PeerWatch()
+    watch.on_figures(Figures(received=5), 0)
+    watch.on_figures(Figures(received=6), 1)
+    watch.has_beacon = True
+    assert not watch.awaits_transfer(1)
+    watch.on_figures(Figures(received=6), 20)
+    watch.on_figures(Figures(received=7), 21)
+    assert watch.awaits_transfer(21)
+    assert not watch.awaits_transfer(21 + PEER_TIMEOUT)
+
+
 def test_a_peer_that_never_spoke_is_reported_as_lost() -> None:
     watch = PeerWatch()
     assert watch.on_figures(Figures(), 0) is None
