@@ -69,7 +69,10 @@ class PeerClients:
             self._listener = self._listener or WrittenCopies()
 
     def take(self, spec: DirectorSpec, *, has_entries: bool) -> bool:
-        """Return whether any has come since the last call; conntrackd says if it *has_entries*."""
+        """Return whether a client's entry has come since the last call.
+
+        *has_entries* says whether conntrackd has received any entry in that time.
+        """
         destinations = self._listener.take() if self._listener else ()
         if not has_entries:  # lvskeeper changes copies too
             return False
