@@ -298,7 +298,8 @@ def adopting(wanted: Ruleset, found: Content | None) -> Ruleset:
     if found is None or not found.hooked:
         return wanted
     in_flood = RAW_CHAIN in found.chains
-    return replace(wanted, cookies=replace(wanted.cookies, hooked=True, in_flood=in_flood))
+    cookies = replace(wanted.cookies, hooked=True, in_flood=in_flood)
+    return replace(wanted, cookies=cookies, hold=wanted.hold.beside(cookies))
 
 
 def _base_rules(family: str, daddr: str, digit: str) -> tuple[Rule, Rule, Rule]:

@@ -13,6 +13,7 @@ even if lvskeeper has died.
 from typing import Final, final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.nft_parts import (
     CONTAINERS,
@@ -25,6 +26,7 @@ from lvskeeper.core.fullnat.nft_parts import (
     Slot,
     family_digit,
 )
+from lvskeeper.core.fullnat.synproxy import Cookies
 from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.units import Address
 
@@ -67,6 +69,10 @@ class Hold(Struct, frozen=True):
     def used(self) -> bool:
         """Whether there is anything to hold."""
         return bool(self.vips or self.lips or self.servers)
+
+    def beside(self, cookies: Cookies) -> "Hold":
+        """Return the hold for a table with *cookies*, whose hooks outlast their last service."""
+        return replace(self, has_cookies=self.used and cookies.used)
 
     def counters(self) -> tuple[str, ...]:
         """Return the named counters."""

@@ -65,6 +65,7 @@ def ruleset_of(
     pools = tuple(group for name, group in groups.items() if name in used)
     services = covering(fullnat, (key for key in every if key not in fullnat))
     unproxied = exempt(proxied, (key for key in every if is_tcp(key) and key not in proxied))
+    cookies = Cookies(proxied, unproxied)
     with_fullnat = filter(uses_fullnat, spec.virtual_servers)
     servers = [server for virtual in with_fullnat for server in virtual.servers]
     needs_entries = copies_nat(spec) or any(
@@ -74,9 +75,9 @@ def ruleset_of(
     return Ruleset(
         pools=pools,
         services=services,
-        cookies=Cookies(proxied, unproxied),
+        cookies=cookies,
         defences=_defences(spec, every),
-        hold=_hold(spec, pools),
+        hold=_hold(spec, pools).beside(cookies),
         one_way=_one_way(spec, every) if tracked or fullnat or proxied else OneWay(),
         has_dr_servers=any(server.forward is Forward.DR for server in servers),
         strips_toa=any(server.toa for server in servers),
@@ -214,8 +215,7 @@ def _hold(spec: DirectorSpec, pools: Iterable[Pool]) -> Hold:
     lips = (address for pool in pools for address in (*pool.v4, *pool.v6))
     # Only with a delay can a copy come after the replies; their chain costs each packet some time.
     servers = _nat_servers(spec) if spec.state_sync.copy_after else ()
-    has_cookies = any(virtual.syn_proxy is not None for virtual in spec.virtual_servers)
-    return Hold(frozenset(included - excluded), frozenset(lips), frozenset(servers), has_cookies)
+    return Hold(frozenset(included - excluded), frozenset(lips), frozenset(servers))
 
 
 def _nat_servers(spec: DirectorSpec) -> Iterator[DestKey]:

@@ -404,7 +404,7 @@ class NftRuleset:
             strip=self._strip,
             in_flood=self._current.cookies.in_flood,
         )
-        hold = replace(wanted.hold, is_hooked=self._current.hold.is_hooked)
+        hold = replace(wanted.hold.beside(cookies), is_hooked=self._current.hold.is_hooked)
         strips_toa = wanted.strips_toa and self._strip
         return replace(wanted, cookies=cookies, hold=hold, strips_toa=strips_toa)
 

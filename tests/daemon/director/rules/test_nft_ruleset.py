@@ -305,6 +305,19 @@ async def test_hooks_outlive_services_and_restarts_and_go_at_a_clean_stop(stage:
 
 
 @pytest.mark.asyncio
+async def test_blocked_ports_are_held_as_long_as_the_hooks_of_cookies_stay(stage: Stage) -> None:
+    async def holds_ports(*, cookies: bool) -> bool:
+        await stage.start(replace(director(WEB, cookies=cookies), state_sync=StateSyncSpec()), WEB)
+        return "chain hold_ports" in run("nft list table inet lvskeeper")
+
+    assert not await holds_ports(cookies=False)
+    assert await holds_ports(cookies=True)
+    assert await holds_ports(cookies=False)
+    stage.restart()
+    assert await holds_ports(cookies=False)
+
+
+@pytest.mark.asyncio
 async def test_the_guard_keeps_the_hooks_of_cookies_too(stage: Stage) -> None:
     await stage.start(director(WEB, cookies=False))
     assert "synproxy" not in run("nft list ruleset | sed -n '/lvskeeper_guard/,/^}/p'")
