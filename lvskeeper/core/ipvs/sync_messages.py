@@ -25,6 +25,8 @@ MAX_PEERS: Final = 64
 
 _VERSION: Final = 1
 _NODE: Final = Struct("!Q?")
+_IS_COMPLETE: Final = 0
+"""A beat lists :attr:`Beat.is_complete` as a peer with this id, which every release accepts."""
 _CONNECTION: Final = Struct("!BBHIHHHHII")
 """``struct ip_vs_sync_v4`` and ``v6`` up to their addresses."""
 _PER_MESSAGE: Final = 16
@@ -47,6 +49,8 @@ class Beat(NamedTuple):
     """Whether its sync daemons run."""
     peers: Mapping[int, bool]
     """The nodes whose beats reach the sender, and whether it has sent each all its connections."""
+    is_complete: bool = False
+    """Whether it serves in a pair, and has dropped no open connection since it was last in step."""
 
 
 class OpenConnection(NamedTuple):
@@ -63,6 +67,8 @@ class OpenConnection(NamedTuple):
 def encode_beat(sync_id: int, beat: Beat) -> bytes:
     """Return the message of *beat*."""
     nodes = [(beat.node, beat.ready), *beat.peers.items()]
+    if beat.is_complete:
+        nodes.append((_IS_COMPLETE, True))
     return _message(sync_id, 0, MARK + b"".join(_NODE.pack(*node) for node in nodes))
 
 
@@ -72,8 +78,10 @@ def decode_beat(sync_id: int, data: bytes) -> Beat | None:
     nodes = body.removeprefix(MARK)
     if nodes in {body, b""} or len(nodes) % _NODE.size or data != _message(sync_id, 0, body):
         return None
-    (node, ready), *peers = _NODE.iter_unpack(nodes)
-    return Beat(node, ready, dict(peers))
+    (node, ready), *others = _NODE.iter_unpack(nodes)
+    peers = dict(others)
+    is_complete = peers.pop(_IS_COMPLETE, False)
+    return Beat(node, ready, peers, is_complete)
 
 
 def encode_probe(sync_id: int) -> bytes:

@@ -1,6 +1,7 @@
 """Decides from heartbeats whether this director and its peer have each other's connections."""
 
 from collections.abc import Iterable
+from math import inf
 from typing import Final, final
 
 from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, Beat
@@ -19,6 +20,8 @@ class SyncPeers:
         self._filled: set[int] = set()
         """The peers that have got all connections."""
         self._changed = now
+        self.in_step_at = -inf
+        """When a beat last showed that both directors have each other's connections."""
 
     def on_beats(self, beats: Iterable[Beat], now: float) -> None:
         """Process the *beats* since the last call."""
@@ -32,10 +35,20 @@ class SyncPeers:
             node: last for node, last in self._beats.items() if now - last[1] < PEER_TIMEOUT
         }
         self._filled &= self._reached()
+        self.in_step_at = max((self.in_step_at, *self._beats_in_step()))
 
-    def beat(self, *, ready: bool) -> Beat:
-        """Return this director's beat."""
-        return Beat(self._node, ready, {node: node in self._filled for node in self._beats})
+    def beat(self, *, ready: bool, complete_since: float = inf) -> Beat:
+        """Return the beat of a director that has dropped no connection since *complete_since*."""
+        peers = {node: node in self._filled for node in self._beats}
+        return Beat(self._node, ready, peers, self.is_before_failure(complete_since))
+
+    def is_before_failure(self, moment: float) -> bool:
+        """Return whether the link has worked after *moment*; a deaf peer says so only later."""
+        return moment < self.in_step_at - 2 * PEER_TIMEOUT
+
+    def are_complete(self, nodes: Iterable[int]) -> bool:
+        """Return whether *nodes* serve, and still have the connections that they have sent."""
+        return all(self._beats[node][0].is_complete for node in nodes)
 
     def unfilled(self) -> set[int]:
         """Return the peers that need all connections: IPVS syncs a connection only on a packet."""
@@ -51,9 +64,13 @@ class SyncPeers:
 
         Returns ``None`` while the exchange is still starting or in progress.
         """
-        if any(self._beats[node][0].peers[self._node] for node in self._filled & self._reached()):
+        if self._beats_in_step():
             return True
         return None if self._reached() or now - self._changed < PEER_TIMEOUT else False
+
+    def _beats_in_step(self) -> list[float]:
+        last = (self._beats[node] for node in self._filled & self._reached())
+        return [seen_at for beat, seen_at in last if beat.peers[self._node]]
 
     def _reached(self) -> set[int]:
         return {

@@ -420,6 +420,7 @@ class Reconciler:
             self.table.replies = self.replies
             self.table.on_change = self._fast_path.invalidate
             self.table.on_added = self.nft_ruleset.on_services_added
+            self.table.on_expiry = self._ipvs_sync.on_expiry
             fullnat = "native" if client.traits.native_fullnat else "nftables"
             self.emit(events.KernelReady(client.traits.dialect.value, fullnat))
         return self.table

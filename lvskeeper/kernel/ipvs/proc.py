@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 from itertools import islice, takewhile
 from math import inf
 from pathlib import Path
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
@@ -25,6 +25,8 @@ STATS: Final = Path("/proc/net/ip_vs_stats")
 PER_CPU: Final = Path("/proc/thread-self/net/ip_vs_stats_percpu")
 """The only counters that also advance while `run_estimation` is 0."""
 CONNECTIONS: Final = Path("/proc/thread-self/net/ip_vs_conn")
+WITH_ORIGIN: Final = Path("/proc/thread-self/net/ip_vs_conn_sync")
+"""The same entries, with ``LOCAL`` or ``SYNC`` after the state."""
 LISTING_TIMEOUT: Final = 1.0
 """Seconds. Time limit of one search in ``ip_vs_conn``. Before Linux 6.14 the kernel's time grows
 with the square of the number of lines: 35,000 take a second, and 140,000 a minute."""
@@ -67,6 +69,19 @@ class IpvsTraffic(Struct, frozen=True):
     totals: Totals
 
 
+class ListedConnection(NamedTuple):
+    """The entry of an open connection."""
+
+    protocol: Protocol
+    client: DestKey
+    virtual: DestKey
+    server: DestKey
+    left: int
+    """Seconds until it expires, rounded down."""
+    is_synced: bool
+    """Whether a sync message has created it."""
+
+
 def has_connections() -> bool:
     """Return whether IPVS has an entry for any connection."""
     return len(list(islice(connection_lines(inf), 2))) > 1  # the first line is the header
@@ -100,25 +115,21 @@ def clients_of(
     }
     found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
     if by_server:
-        for protocol, client, virtual, server, _ in open_connections(LISTING_TIMEOUT):
+        for protocol, client, virtual, server, *_ in open_connections(LISTING_TIMEOUT):
             if (key := by_server.get((protocol, virtual, server))) is not None:
                 found.setdefault(key, []).append(client)
     return found
 
 
-def open_connections(
-    seconds: float,
-) -> Iterator[tuple[Protocol, DestKey, DestKey, DestKey, int]]:
-    """Yield protocol, client, virtual service, real server and seconds left of open connections.
-
-    It ends after *seconds*; see :data:`LISTING_TIMEOUT`.
-    """
+def open_connections(seconds: float) -> Iterator[ListedConnection]:
+    """Yield the open connections for *seconds* at most; see :data:`LISTING_TIMEOUT`."""
     read_end = functools.lru_cache(4096)(_read_end)  # services and servers are few
-    for words in map(bytes.split, connection_lines(seconds)):
+    for words in map(bytes.split, connection_lines(seconds, WITH_ORIGIN)):
         # Templates of persistence have the client's port 0.
-        if len(words) > 8 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
+        if len(words) > 9 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
             ends = read_end(words[3], words[4]), read_end(words[5], words[6])
-            yield Protocol[words[0].decode()], _read_end(words[1], words[2]), *ends, int(words[8])
+            protocol, client = Protocol[words[0].decode()], _read_end(words[1], words[2])
+            yield ListedConnection(protocol, client, *ends, int(words[9]), words[8] == b"SYNC")
 
 
 def servers_of_entries(protocol: Protocol) -> dict[tuple[DestKey, DestKey], DestKey] | None:
@@ -142,10 +153,10 @@ def _read_end(address: bytes, port: bytes) -> DestKey:
     return DestKey(Address(bytes.fromhex(address.replace(b":", b"").decode())), int(port, 16))
 
 
-def connection_lines(seconds: float) -> Iterator[bytes]:
+def connection_lines(seconds: float, path: Path = CONNECTIONS) -> Iterator[bytes]:
     """Yield the lines of ``ip_vs_conn`` for *seconds* at most; none without ip_vs."""
     deadline = time.monotonic() + seconds
-    with contextlib.suppress(OSError), CONNECTIONS.open("rb") as lines:
+    with contextlib.suppress(OSError), path.open("rb") as lines:
         yield from takewhile(lambda _: time.monotonic() < deadline, lines)
 
 

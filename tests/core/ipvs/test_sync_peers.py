@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 from lvskeeper.core.ipvs.sync_messages import MAX_PEERS, Beat, decode_beat, encode_beat
 from lvskeeper.core.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
 
-NODES = st.integers(0, 2**64 - 1)
+NODES = st.integers(1, 2**64 - 1)
 LATER = int(PEER_TIMEOUT) + 2
 
 
@@ -21,7 +21,7 @@ def exchange(one, two, seconds, *, back=True, ready=True):
     return one.are_in_step(now), two.are_in_step(now)
 
 
-@given(st.builds(Beat, NODES, st.booleans(), st.dictionaries(NODES, st.booleans())))
+@given(st.builds(Beat, NODES, st.booleans(), st.dictionaries(NODES, st.booleans()), st.booleans()))
 def test_a_beat_arrives_as_sent_and_only_in_its_own_pair(beat):
     assert decode_beat(7, encode_beat(7, beat)) == beat
     assert decode_beat(8, encode_beat(7, beat)) is None
@@ -67,3 +67,13 @@ def test_a_flood_of_nodes_takes_no_more_room():
     one = SyncPeers(0, 0.0)
     one.on_beats((Beat(node, True, {}) for node in range(1, 1000)), 0.0)
     assert len(one.beat(ready=True).peers) == MAX_PEERS
+
+
+def test_a_director_is_complete_unless_it_dropped_connections_around_the_failure():
+    one, two = SyncPeers(1, 0.0), SyncPeers(2, 0.0)
+    assert not one.beat(ready=True, complete_since=-100).is_complete, "it has never had them"
+    exchange(one, two, range(30))
+    one.on_beats((), 100)
+    for dropped_at, is_complete in ((5, True), (25, False), (50, False)):
+        two.on_beats([one.beat(ready=True, complete_since=dropped_at)], 100)
+        assert two.are_complete({1}) is is_complete

@@ -1,5 +1,6 @@
 """A pair of directors with DR: open connections, and directors that are real servers themselves."""
 
+import contextlib
 import subprocess
 import sys
 import time
@@ -7,8 +8,13 @@ import time
 import pytest
 from support.networks.forwarding_net import answers, ask, forwarding_network, set_up_direct
 
+from lvskeeper.kernel.ipvs.proc import open_connections
+from lvskeeper.lab.clients.longlived import connect_in
+from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.daemon import Daemon
+from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import Server, start_servers
+from lvskeeper.lab.synced import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
@@ -40,6 +46,15 @@ while True:
             pass
     print(sum(map(alive, members)), flush=True)
     sys.stdin.readline()
+"""
+SILENCE = """
+table inet silence {
+    chain in {
+        type filter hook input priority 0
+        udp dport 8848 @th,96,8 > 0 counter  # the number of connections in a message
+        udp dport 8848 drop
+    }
+}
 """
 INSTANCE = f"""
 vrrp_instance web {{
@@ -151,6 +166,50 @@ def test_open_connections_outlive_a_stop_and_a_cut_link(network, tmp_path):
             process.stdout.close()
         for daemon in (one, two):
             daemon.kill()
+
+
+@pytest.mark.parametrize(("cut", "serving"), [("two", "one"), ("one", "two")])
+def test_a_cut_off_director_revives_no_closed_connection(network, tmp_path, cut, serving):
+    def open_ports(name):
+        listed = inside(network[name].name, lambda: list(open_connections(TIMEOUT)))
+        return {client.port for _, client, *_ in listed}
+
+    def connect():
+        client = stack.enter_context(connect_in(network["client"], VIP, 80, TIMEOUT))
+        return client, client.getsockname()[1]
+
+    def has_missed_a_message():
+        return "packets 0" not in network[cut].run(["nft", "list table inet silence"]).stdout
+
+    def wait_for_both(event, since=0):
+        for daemon in daemons:
+            daemon.wait_for(event, since=since, timeout=TIMEOUT)
+
+    set_up_direct(network["near1"])
+    start_servers([Server(network["near1"], "near1", http=[80])])
+    daemons = start_pair(network, tmp_path, virtual_server(80, "192.0.2.21"))
+    with contextlib.ExitStack() as stack:
+        for daemon in daemons:
+            stack.callback(daemon.kill)
+        wait_for_both("state_sync_keeps")
+        earlier, port = connect()
+        wait_until(lambda: port in open_ports("two"), "the backup has the connection")
+        mark = time.monotonic()
+        network["switch"].ip(f"link set {cut}-eth0 nomaster")
+        network[cut].run(["nft", SILENCE])
+        daemons[1].wait_for("vrrp_state_changed", new="MASTER", since=mark, timeout=TIMEOUT)
+        wait_for_both("state_sync_cuts", mark)
+        earlier.close()
+        wait_until(has_missed_a_message, "IPVS sends the end")
+        _, port = connect()
+        mark = time.monotonic()
+        network[cut].run(["nft", "delete table inet silence"])
+        wait_until(lambda: port in open_ports(cut), "the directors meet")
+        _, later = connect()
+        wait_until(lambda: later in open_ports(cut), "the kernel sends its next messages")
+        assert open_ports(serving) == {port, later} < open_ports(cut)
+        network["switch"].ip(f"link set {cut}-eth0 master near")
+        wait_for_both("state_sync_keeps", mark)
 
 
 def test_two_machines_are_directors_and_real_servers(network, tmp_path):

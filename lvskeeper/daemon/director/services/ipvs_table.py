@@ -140,6 +140,8 @@ class IpvsTable:
         """By virtual server: the real servers that this director keeps clients from, and why."""
         self.replies: ReplyWatch | None = None
         """Reads the counters in the dumps of :meth:`check_drift`."""
+        self.on_expiry: Callable[[], None] = lambda: None
+        """Called when the kernel drops the connections of removed servers."""
         self.on_change: Callable[[], None] = lambda: None
         """Is called after changes were sent to the kernel."""
         self.on_added: Callable[[Iterable[ServiceKey]], None] = lambda _: None
@@ -324,6 +326,7 @@ class IpvsTable:
                     # No other task may see the sysctl in this state.
                     with switched_on(EXPIRE_NODEST):
                         self._client.apply(steps.deleting)
+                    self.on_expiry()
                     self.on_change()
                     await asyncio.sleep(EXPIRY_DELAY if steps.after else 0)
                 finally:
@@ -530,6 +533,9 @@ class IpvsTable:
         except LostReplyError as error:
             failures = [Failure(item, LOST, error.message) for item in part]
         self.on_change()
+        has_removed = any(isinstance(item, (DelDest, DelService)) for item in part)
+        if has_removed and read_number(EXPIRE_NODEST):
+            self.on_expiry()
         # Destinations change with health, which has its own events.
         reported = [item for item in part if isinstance(item, _OF_SERVICES)]
         self.on_added(item.service for item in reported if isinstance(item, AddService))

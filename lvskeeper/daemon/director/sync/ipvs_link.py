@@ -10,18 +10,18 @@ from itertools import takewhile
 from math import inf
 from typing import Final, final
 
-from lvskeeper.core.ipvs.kernel_info import SyncDaemon
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, Timeouts
 from lvskeeper.core.ipvs.sync_messages import (
     OpenConnection,
     decode_beat,
     encode_beat,
     encode_connections,
 )
-from lvskeeper.core.ipvs.sync_peers import PEER_TIMEOUT, SyncPeers
-from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol
+from lvskeeper.core.ipvs.sync_peers import SyncPeers
+from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.kernel.ipvs.proc import open_connections
+from lvskeeper.kernel.ipvs.proc import ListedConnection, count_packets, open_connections
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 from lvskeeper.kernel.netlink.rtnetlink import is_own_address
 
@@ -29,6 +29,8 @@ FILL_TIMEOUT: Final = 60.0
 """Timeout in seconds for listing the connections; a stop does not wait for the listing."""
 IDLE_TIMEOUT: Final = 900.0
 """Seconds in which a connection sends a packet or expires, with the default timeout."""
+NEXT_BEAT: Final = 1.5
+"""Seconds after a beat in which the link may still have worked."""
 
 
 @final
@@ -41,7 +43,8 @@ class IpvsLink:
         self._peers = SyncPeers(int.from_bytes(os.urandom(8)), time.monotonic())
         self._met: set[int] = set()
         """The peers that last got the connections; a restarted one has a new id."""
-        self._worked_at = -inf
+        self._failed_at, self._packets_then = time.monotonic(), count_packets()
+        """When the link has failed at the latest, and IPVS's counter at that time."""
         self._informed_since = time.monotonic()
         """This director may have missed the end of a connection without a packet since then."""
         self._closed = False
@@ -57,23 +60,33 @@ class IpvsLink:
         """Whether this director and a peer have each other's connections; ``None`` if unknown."""
         return self._peers.are_in_step(time.monotonic())
 
-    def exchange_beats(self, *, ready: bool) -> None:
-        """Read the peers' beats, and send one; *ready* is whether the sync daemons run."""
-        sync_id = self.daemon.sync_id
+    def exchange_beats(self, *, ready: bool, complete_since: float = inf) -> None:
+        """Read the peers' beats, and send one; *ready* is whether the sync daemons run.
+
+        If this director serves in a pair, *complete_since* is when IPVS last dropped connections.
+        """
+        sync_id, now = self.daemon.sync_id, time.monotonic()
         beats = (decode_beat(sync_id, data) for data in self._socket.receive())
-        self._peers.on_beats(filter(None, beats), time.monotonic())
-        if self.works:
-            self._worked_at = time.monotonic()
+        self._peers.on_beats(filter(None, beats), now)
+        if now < self._peers.in_step_at + NEXT_BEAT:
+            self._failed_at, self._packets_then = now, count_packets()
+        beat = self._peers.beat(ready=ready, complete_since=complete_since)
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
-            self._socket.send(encode_beat(sync_id, self._peers.beat(ready=ready)))
+            self._socket.send(encode_beat(sync_id, beat))
 
     async def fill_peers(
-        self, spec: DirectorSpec, *, serving: bool, nat_timeout: float = 0, split_since: float = inf
+        self,
+        spec: DirectorSpec,
+        timeouts: Timeouts,
+        *,
+        serving: bool,
+        carries_nat: bool = False,
+        split_since: float = inf,
     ) -> None:
         """Send the connections to peers that lack them, unless this backup has only copies.
 
-        *nat_timeout* is IPVS's timeout for TCP, if only IPVS knows the connections through NAT.
-        Since *split_since*, this director has been master of the same part of the instances.
+        *carries_nat* is whether only IPVS knows the connections through NAT. Since *split_since*,
+        this director has been master of the same part of the instances; it is infinite for all.
 
         An outdated entry would revive a closed connection at the peer, which counts for its limits.
         """
@@ -81,11 +94,17 @@ class IpvsLink:
             return
         began, was_cut_off = time.monotonic(), self._met.issuperset(nodes)
         if serving:
+            listed: Iterable[ListedConnection] = takewhile(
+                lambda _: not self._closed, open_connections(FILL_TIMEOUT)
+            )
+            if self._peers.are_complete(nodes):
+                if split_since == inf and self._has_no_clients():
+                    return  # a second master that is still cut off; VRRP will end that
+                listed = _news(listed, timeouts, self._failed_at)
             # A peer that was only cut off may have served the same VIPs, and know better.
-            nat_from = inf if was_cut_off or not nat_timeout else self._informed_since + nat_timeout
-            # The link still counts as working for a while after it has failed.
-            only_held = was_cut_off and split_since < self._worked_at - 2 * PEER_TIMEOUT
-            listed = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
+            sends_nat = carries_nat and not was_cut_off
+            nat_from = self._informed_since + timeouts.tcp if sends_nat else inf
+            only_held = was_cut_off and self._peers.is_before_failure(split_since)
             uncopied = _uncopied_connections(spec, listed, nat_from=nat_from, only_held=only_held)
             found = await asyncio.to_thread(list, uncopied)
             if self._closed:
@@ -98,15 +117,29 @@ class IpvsLink:
         self._met = set(nodes)
         self._peers.on_filled(nodes, time.monotonic())
 
+    def _has_no_clients(self) -> bool:
+        return self._packets_then is not None and count_packets() == self._packets_then
+
     def close(self) -> None:
         """Close the socket."""
         self._closed = True
         self._socket.close()
 
 
+def _news(
+    listed: Iterable[ListedConnection], timeouts: Timeouts, since: float
+) -> Iterator[ListedConnection]:
+    """Leave out the entries that came from the peer, and have had no packet *since* a time."""
+    lifetimes = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
+    for entry in listed:
+        used_at = time.monotonic() + entry.left - lifetimes.get(entry.protocol, IDLE_TIMEOUT)
+        if not entry.is_synced or used_at > since:
+            yield entry
+
+
 def _uncopied_connections(
     spec: DirectorSpec,
-    listed: Iterable[tuple[Protocol, DestKey, DestKey, DestKey, int]],
+    listed: Iterable[ListedConnection],
     *,
     nat_from: float = inf,
     only_held: bool = False,
@@ -114,17 +147,21 @@ def _uncopied_connections(
     """Yield the *listed* connections that conntrackd does not copy.
 
     One through NAT must expire after *nat_from*, and this director must have its VIP. With
-    *only_held*, it must have that of DR and TUN too, except for a mark, which needs no address.
+    *only_held*, it must have that of DR and TUN too, unless a mark routes it without VRRP.
     """
-    services, is_held = ServiceLookup(spec), cache(is_own_address)
-    for protocol, client, virtual, server, left in listed:
+    services, is_held, moving = ServiceLookup(spec), cache(is_own_address), set(spec.moving)
+    for protocol, client, virtual, server, left, _ in listed:
         if (connection := services.connection(protocol, client, virtual, server)) is None:
             continue
         if connection.forward in TRANSLATING:
             is_recent = time.monotonic() + left + 1 > nat_from  # the kernel rounds down
             if is_recent and _can_be_sent(connection) and is_held(virtual.address):
                 yield connection
-        elif not only_held or connection.fwmark or is_held(virtual.address):
+        elif (
+            not only_held
+            or is_held(virtual.address)
+            or (connection.fwmark and virtual.address not in moving)
+        ):
             yield connection
 
 

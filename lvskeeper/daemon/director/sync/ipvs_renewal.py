@@ -200,7 +200,7 @@ class IpvsRenewal(Component):
 
 def _seconds_left() -> dict[tuple[DestKey, DestKey], int]:
     return {
-        (client, virtual): left
-        for protocol, client, virtual, _, left in open_connections(LISTING_TIMEOUT)
-        if protocol is Protocol.TCP
+        (entry.client, entry.virtual): entry.left
+        for entry in open_connections(LISTING_TIMEOUT)
+        if entry.protocol is Protocol.TCP
     }

@@ -63,6 +63,7 @@ class IpvsSync(Component):
         """Whether the daemons have run under this configuration."""
         self._link: IpvsLink | None = None
         self._may_carry_nat = False
+        self._expired_at = -inf
         self._file = SyncFile(director.run_dir)
 
     @property
@@ -102,6 +103,10 @@ class IpvsSync(Component):
             return "no sync daemon is configured"
         group, port = target_of(self._spec.daemon)
         return f"{self._spec.daemon.interface} must carry multicast to {group}, UDP port {port}"
+
+    def on_expiry(self) -> None:
+        """Note that IPVS has dropped the connections of a server, which the peer may reach."""
+        self._expired_at = time.monotonic()
 
     def brings_entries(self) -> bool:
         """Return whether a sync daemon exchanges entries with a peer, whatever has started it."""
@@ -211,7 +216,10 @@ class IpvsSync(Component):
             self._drop_link()
         if daemon is not None:
             self._link = self._link or IpvsLink(daemon)
-            self._link.exchange_beats(ready=not self.lacking)
+            serves = sync and sync.by_vrrp and (self.role.master or self.role.others)
+            self._link.exchange_beats(
+                ready=not self.lacking, complete_since=self._expired_at if serves else inf
+            )
 
     async def _fill_peers(self) -> None:
         spec, role = self._director.spec, self.role
@@ -221,8 +229,9 @@ class IpvsSync(Component):
             is_pair = spec.state_sync.by_vrrp
             await self._link.fill_peers(
                 spec,
+                self._director.client.timeouts(),
                 serving=role.master or role.others or not is_pair,
-                nat_timeout=self._director.client.timeouts().tcp if self.carries_nat else 0,
+                carries_nat=self.carries_nat,
                 split_since=self._role_since if is_pair and not role.alone else inf,
             )
 

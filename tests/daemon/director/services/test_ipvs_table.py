@@ -318,3 +318,14 @@ async def test_a_big_table_is_read_in_parts_and_decoded_only_after_a_change(monk
     site.kernel.load({})
     await site.keeper.check_drift()
     assert site.kernel.table == wanted
+
+
+@pytest.mark.parametrize("expires", [0, 1])
+async def test_a_removal_is_reported_if_it_drops_connections(monkeypatch, expires) -> None:
+    monkeypatch.setattr(ipvs_table, "read_number", lambda _: expires)
+    site, reports = Site(), []
+    site.keeper.on_expiry = lambda: reports.append(True)
+    for wanted in (WANTED, {KEYS[0]: Entry(SERVICES[0], {})}):
+        site.keeper.want(wanted)
+        await site.keeper.sync()
+    assert len(reports) == expires

@@ -3,23 +3,26 @@
 import contextlib
 import socket
 import time
+from functools import partial
 from math import inf
 
 import pytest
 from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
-from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
+from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
 from lvskeeper.core.ipvs.sync_messages import PORT
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync import ipvs_link
 from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
+from lvskeeper.kernel.ipvs.proc import ListedConnection
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 
 HELD, OTHER, CLIENT, SERVER = (DestKey(bytes((10, 0, 0, n)), 80) for n in range(1, 5))
 LIFETIME = 900
+TIMEOUTS = Timeouts(tcp=LIFETIME, udp=300)
 
 
 class Site:
@@ -31,15 +34,17 @@ class Site:
     def connect(self, forward, vip=HELD, protocol=Protocol.TCP, fwmark=0, left=LIFETIME):
         key = ServiceKey(Family.INET, protocol, *(() if fwmark else vip), fwmark=fwmark)
         service = VirtualServerSpec(str(key), (key,), "rr", (RealServerSpec(*SERVER, forward),))
-        self._spec = DirectorSpec(virtual_servers=(service,))
-        self.listed = [(protocol, CLIENT, vip, SERVER, left)]
+        self._spec = DirectorSpec(virtual_servers=(service,), moving=(HELD.address, OTHER.address))
+        self.listed = [ListedConnection(protocol, CLIENT, vip, SERVER, left, is_synced=False)]
 
-    async def meet(self, **facts):
+    async def meet(self, complete_since=inf, **facts):
         """Let the peer come and be cut off; return whether it has got the connection."""
         link = self.link
-        await until(lambda: link.exchange_beats(ready=True) or link._peers.unfilled())
-        await link.fill_peers(self._spec, serving=True, **facts)
-        await until(lambda: link.exchange_beats(ready=True) or link.works)
+        beat = partial(link.exchange_beats, ready=True, complete_since=complete_since)
+        await until(lambda: beat() or link._peers.unfilled())
+        await link.fill_peers(self._spec, TIMEOUTS, serving=True, **facts)
+        await until(lambda: beat() or link.works or link._peers.unfilled())
+        list(link._socket.receive())
         link._peers.on_beats((), inf)
         link._socket.send(b"end")
         return CLIENT.address in b"".join(iter(lambda: self._peer.recv(2048), b"end"))
@@ -58,17 +63,17 @@ def site(monkeypatch):
             yield made
 
 
-@pytest.mark.parametrize(("limit", "partial"), [(FILL_TIMEOUT, False), (0.0, True)])
-async def test_a_listing_that_reaches_its_time_limit_is_partial(site, monkeypatch, limit, partial):
+@pytest.mark.parametrize(("limit", "is_cut"), [(FILL_TIMEOUT, False), (0.0, True)])
+async def test_a_listing_that_reaches_its_time_limit_is_partial(site, monkeypatch, limit, is_cut):
     monkeypatch.setattr(ipvs_link, "FILL_TIMEOUT", limit)
     await site.meet()
-    assert site.link.is_partial is partial
+    assert site.link.is_partial is is_cut
 
 
 async def test_nat_goes_to_a_new_peer_and_not_to_a_peer_that_was_cut_off(site):
     site.connect(Forward.NAT)
-    assert await site.meet(nat_timeout=LIFETIME)
-    assert not await site.meet(nat_timeout=LIFETIME)
+    assert await site.meet(carries_nat=True)
+    assert not await site.meet(carries_nat=True)
 
 
 async def test_nat_with_copies_is_left_to_conntrackd(site):
@@ -81,7 +86,7 @@ async def test_nat_with_copies_is_left_to_conntrackd(site):
 )
 async def test_of_nat_a_peer_gets_only_recent_tcp_to_a_held_address_without_a_mark(site, doubt):
     site.connect(Forward.NAT, **doubt)
-    assert not await site.meet(nat_timeout=LIFETIME)
+    assert not await site.meet(carries_nat=True)
 
 
 async def test_a_peer_that_was_cut_off_gets_dr_of_its_own_vip_only_after_a_move(site):
@@ -91,3 +96,26 @@ async def test_a_peer_that_was_cut_off_gets_dr_of_its_own_vip_only_after_a_move(
     assert await site.meet(split_since=time.monotonic())
     site.connect(Forward.DR, HELD)
     assert await site.meet(split_since=-inf)
+
+
+@pytest.mark.parametrize(("vip", "is_sent"), [(HELD, True), (OTHER, False), (SERVER, True)])
+async def test_with_a_mark_only_an_address_of_vrrp_can_belong_to_the_peer(site, vip, is_sent):
+    site.connect(Forward.DR, vip, fwmark=7)
+    assert await site.meet(split_since=-inf), "a new peer gets all"
+    assert await site.meet(split_since=-inf) is is_sent
+
+
+@pytest.mark.parametrize(
+    ("entry", "complete_since", "is_sent"),
+    [
+        pytest.param({}, -inf, False, id="its own entry"),
+        pytest.param({}, inf, True, id="it has dropped entries, or runs an older release"),
+        pytest.param({"is_synced": False}, -inf, True, id="the connection began here"),
+        pytest.param({"left": LIFETIME}, -inf, True, id="a packet came since"),
+    ],
+)
+async def test_a_serving_peer_gets_only_what_it_may_lack(site, entry, complete_since, is_sent):
+    await site.meet()
+    site.connect(Forward.DR, left=LIFETIME - 100)
+    site.listed = [site.listed[0]._replace(is_synced=True)._replace(**entry)]
+    assert await site.meet(complete_since, split_since=-inf) is is_sent
