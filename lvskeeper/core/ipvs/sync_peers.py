@@ -22,6 +22,8 @@ class SyncPeers:
         self._changed = now
         self.in_step_at = -inf
         """When a beat last showed that both directors have each other's connections."""
+        self._gets_all: bool | None = None
+        """Whether the transfer that is under way has all connections; ``None`` without one."""
 
     def on_beats(self, beats: Iterable[Beat], now: float) -> None:
         """Process the *beats* since the last call."""
@@ -49,6 +51,17 @@ class SyncPeers:
     def are_complete(self, nodes: Iterable[int]) -> bool:
         """Return whether *nodes* serve, and still have the connections that they have sent."""
         return all(self._beats[node][0].is_complete for node in nodes)
+
+    def follow_transfer(self, *, serves: bool) -> bool:
+        """Return whether a master has just finished sending this backup all its connections."""
+        if all(beat.peers.get(self._node) for beat, _ in self._beats.values()):
+            gets_all, self._gets_all = self._gets_all, None
+            return bool(gets_all and self._beats) and not serves
+        if serves or len(self._beats) > 1 or not self.are_complete(self._beats):
+            self._gets_all = False
+        elif self._gets_all is None:
+            self._gets_all = True
+        return False
 
     def unfilled(self) -> set[int]:
         """Return the peers that need all connections: IPVS syncs a connection only on a packet."""

@@ -1,5 +1,6 @@
 """Beats between two directors, and what each concludes from them."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -77,3 +78,21 @@ def test_a_director_is_complete_unless_it_dropped_connections_around_the_failure
     for dropped_at, is_complete in ((5, True), (25, False), (50, False)):
         two.on_beats([one.beat(ready=True, complete_since=dropped_at)], 100)
         assert two.are_complete({1}) is is_complete
+
+
+@pytest.mark.parametrize(
+    ("before", "serves", "has_all"),
+    [
+        pytest.param([Beat(2, True, {1: False}, True)], False, True, id="from a master"),
+        pytest.param([Beat(2, True, {1: False}, False)], False, False, id="from a backup"),
+        pytest.param([Beat(2, True, {1: False}, True)], True, False, id="to a master"),
+        pytest.param([], False, False, id="the peer has noticed no failure"),
+    ],
+)
+def test_only_a_transfer_from_a_master_to_a_backup_has_all_connections(before, serves, has_all):
+    one = SyncPeers(1, 0.0)
+    one.on_beats(before, 0.0)
+    assert not one.follow_transfer(serves=serves)
+    one.on_beats([Beat(2, True, {1: True}, True)], 1.0)
+    assert one.follow_transfer(serves=False) is has_all
+    assert not one.follow_transfer(serves=False)

@@ -168,18 +168,48 @@ def test_open_connections_outlive_a_stop_and_a_cut_link(network, tmp_path):
             daemon.kill()
 
 
+def open_ports(host):
+    listed = inside(host.name, lambda: list(open_connections(TIMEOUT)))
+    return {entry.client.port for entry in listed}
+
+
+def has_missed_a_message(host):
+    return "packets 0" not in host.run(["nft", "list table inet silence"]).stdout
+
+
+def test_a_rolling_restart_revives_no_closed_connection(network, tmp_path):
+    def start(daemon):
+        mark = time.monotonic()
+        daemon.start()
+        daemon.wait_for("state_sync_keeps", since=mark, timeout=TIMEOUT)
+
+    set_up_direct(network["near1"])
+    start_servers([Server(network["near1"], "near1", http=[80])])
+    one, two = start_pair(network, tmp_path, virtual_server(80, "192.0.2.21"))
+    with contextlib.ExitStack() as stack:
+        for daemon in (one, two):
+            stack.callback(daemon.kill)
+        two.wait_for("state_sync_keeps", timeout=TIMEOUT)
+        closed, idle = (
+            stack.enter_context(connect_in(network["client"], VIP, 80, TIMEOUT)) for _ in range(2)
+        )
+        wait_until(lambda: len(open_ports(network["two"])) == 2, "the backup has both")
+        network["two"].run(["nft", SILENCE])
+        closed.close()
+        wait_until(lambda: has_missed_a_message(network["two"]), "IPVS sends the end")
+        two.stop()
+        network["two"].run(["nft", "delete table inet silence"])
+        start(two)
+        one.stop()
+        start(one)
+        assert open_ports(network["one"]) == {idle.getsockname()[1]} < open_ports(network["two"])
+
+
 @pytest.mark.parametrize(("cut", "serving"), [("two", "one"), ("one", "two")])
 def test_a_cut_off_director_revives_no_closed_connection(network, tmp_path, cut, serving):
-    def open_ports(name):
-        listed = inside(network[name].name, lambda: list(open_connections(TIMEOUT)))
-        return {client.port for _, client, *_ in listed}
-
     def connect():
         client = stack.enter_context(connect_in(network["client"], VIP, 80, TIMEOUT))
         return client, client.getsockname()[1]
-
-    def has_missed_a_message():
-        return "packets 0" not in network[cut].run(["nft", "list table inet silence"]).stdout
 
     def wait_for_both(event, since=0):
         for daemon in daemons:
@@ -193,21 +223,21 @@ def test_a_cut_off_director_revives_no_closed_connection(network, tmp_path, cut,
             stack.callback(daemon.kill)
         wait_for_both("state_sync_keeps")
         earlier, port = connect()
-        wait_until(lambda: port in open_ports("two"), "the backup has the connection")
+        wait_until(lambda: port in open_ports(network["two"]), "the backup has the connection")
         mark = time.monotonic()
         network["switch"].ip(f"link set {cut}-eth0 nomaster")
         network[cut].run(["nft", SILENCE])
         daemons[1].wait_for("vrrp_state_changed", new="MASTER", since=mark, timeout=TIMEOUT)
         wait_for_both("state_sync_cuts", mark)
         earlier.close()
-        wait_until(has_missed_a_message, "IPVS sends the end")
+        wait_until(lambda: has_missed_a_message(network[cut]), "IPVS sends the end")
         _, port = connect()
         mark = time.monotonic()
         network[cut].run(["nft", "delete table inet silence"])
-        wait_until(lambda: port in open_ports(cut), "the directors meet")
+        wait_until(lambda: port in open_ports(network[cut]), "the directors meet")
         _, later = connect()
-        wait_until(lambda: later in open_ports(cut), "the kernel sends its next messages")
-        assert open_ports(serving) == {port, later} < open_ports(cut)
+        wait_until(lambda: later in open_ports(network[cut]), "the kernel sends its next messages")
+        assert open_ports(network[serving]) == {port, later} < open_ports(network[cut])
         network["switch"].ip(f"link set {cut}-eth0 master near")
         wait_for_both("state_sync_keeps", mark)
 

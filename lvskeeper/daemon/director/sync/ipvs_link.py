@@ -6,7 +6,7 @@ import os
 import time
 from collections.abc import Iterable, Iterator
 from functools import cache
-from itertools import takewhile
+from itertools import filterfalse, takewhile
 from math import inf
 from typing import Final, final
 
@@ -19,16 +19,21 @@ from lvskeeper.core.ipvs.sync_messages import (
 )
 from lvskeeper.core.ipvs.sync_peers import SyncPeers
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
+from lvskeeper.daemon.director.sync.outdated_entries import IDLE_TIMEOUT, OutdatedEntries, last_use
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.kernel.ipvs.proc import ListedConnection, count_packets, open_connections
+from lvskeeper.kernel.ipvs.proc import (
+    LISTING_TIMEOUT,
+    ListedConnection,
+    count_packets,
+    open_connections,
+)
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 from lvskeeper.kernel.netlink.rtnetlink import is_own_address
+from lvskeeper.units import Address
 
 FILL_TIMEOUT: Final = 60.0
 """Timeout in seconds for listing the connections; a stop does not wait for the listing."""
-IDLE_TIMEOUT: Final = 900.0
-"""Seconds in which a connection sends a packet or expires, with the default timeout."""
 NEXT_BEAT: Final = 1.5
 """Seconds after a beat in which the link may still have worked."""
 
@@ -47,6 +52,12 @@ class IpvsLink:
         """When the link has failed at the latest, and IPVS's counter at that time."""
         self._informed_since = time.monotonic()
         """This director may have missed the end of a connection without a packet since then."""
+        self._outdated = OutdatedEntries()
+        self._transfer_since: float | None = None
+        """All open connections have had a message since then, so the others can be found."""
+        self._peers_vips = set[Address]()
+        """The addresses of VRRP that the peer had well before the link failed."""
+        self._vips_since = inf
         self._closed = False
         self._cut_at = -inf
 
@@ -68,6 +79,8 @@ class IpvsLink:
         sync_id, now = self.daemon.sync_id, time.monotonic()
         beats = (decode_beat(sync_id, data) for data in self._socket.receive())
         self._peers.on_beats(filter(None, beats), now)
+        if self._peers.follow_transfer(serves=complete_since < inf):
+            self._transfer_since = self._failed_at
         if now < self._peers.in_step_at + NEXT_BEAT:
             self._failed_at, self._packets_then = now, count_packets()
         beat = self._peers.beat(ready=ready, complete_since=complete_since)
@@ -90,17 +103,18 @@ class IpvsLink:
 
         An outdated entry would revive a closed connection at the peer, which counts for its limits.
         """
+        await self._find_outdated(timeouts)
+        await self._note_peers_vips(spec, split_since)
         if not (nodes := self._peers.unfilled()):
             return
         began, was_cut_off = time.monotonic(), self._met.issuperset(nodes)
         if serving:
-            listed: Iterable[ListedConnection] = takewhile(
-                lambda _: not self._closed, open_connections(FILL_TIMEOUT)
-            )
+            entries = takewhile(lambda _: not self._closed, open_connections(FILL_TIMEOUT))
+            listed = (entry for entry in entries if entry not in self._outdated)
             if self._peers.are_complete(nodes):
                 if split_since == inf and self._has_no_clients():
                     return  # a second master that is still cut off; VRRP will end that
-                listed = _news(listed, timeouts, self._failed_at)
+                listed = (entry for entry in listed if self._is_news(entry, timeouts))
             # A peer that was only cut off may have served the same VIPs, and know better.
             sends_nat = carries_nat and not was_cut_off
             nat_from = self._informed_since + timeouts.tcp if sends_nat else inf
@@ -117,6 +131,26 @@ class IpvsLink:
         self._met = set(nodes)
         self._peers.on_filled(nodes, time.monotonic())
 
+    async def _find_outdated(self, timeouts: Timeouts) -> None:
+        since, self._transfer_since = self._transfer_since, None
+        if since is not None:
+            listed = open_connections(LISTING_TIMEOUT)
+            await asyncio.to_thread(self._outdated.find, listed, timeouts, since)
+
+    async def _note_peers_vips(self, spec: DirectorSpec, split_since: float) -> None:
+        if time.monotonic() >= self._peers.in_step_at + NEXT_BEAT:
+            return
+        if not self._peers.is_before_failure(split_since):
+            self._peers_vips, self._vips_since = set(), inf
+        elif split_since != self._vips_since:
+            vips = await asyncio.to_thread(lambda: set(filterfalse(is_own_address, spec.moving)))
+            self._peers_vips, self._vips_since = vips, split_since
+
+    def _is_news(self, entry: ListedConnection, timeouts: Timeouts) -> bool:
+        """Return false if the peer has had *entry*, and no packet has come since the failure."""
+        is_known = entry.is_synced or entry.virtual.address in self._peers_vips
+        return not is_known or last_use(entry, timeouts) > self._failed_at
+
     def _has_no_clients(self) -> bool:
         return self._packets_then is not None and count_packets() == self._packets_then
 
@@ -124,17 +158,6 @@ class IpvsLink:
         """Close the socket."""
         self._closed = True
         self._socket.close()
-
-
-def _news(
-    listed: Iterable[ListedConnection], timeouts: Timeouts, since: float
-) -> Iterator[ListedConnection]:
-    """Leave out the entries that came from the peer, and have had no packet *since* a time."""
-    lifetimes = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
-    for entry in listed:
-        used_at = time.monotonic() + entry.left - lifetimes.get(entry.protocol, IDLE_TIMEOUT)
-        if not entry.is_synced or used_at > since:
-            yield entry
 
 
 def _uncopied_connections(

@@ -119,3 +119,14 @@ async def test_a_serving_peer_gets_only_what_it_may_lack(site, entry, complete_s
     site.connect(Forward.DR, left=LIFETIME - 100)
     site.listed = [site.listed[0]._replace(is_synced=True)._replace(**entry)]
     assert await site.meet(complete_since, split_since=-inf) is is_sent
+
+
+@pytest.mark.parametrize(("had_it", "is_sent"), [(True, False), (False, True)])
+async def test_the_peer_knows_the_connections_of_a_vip_that_it_had(site, had_it, is_sent):
+    site.connect(Forward.DR, OTHER, left=LIFETIME - 100)
+    await site.meet()
+    await site.link.fill_peers(
+        site._spec, TIMEOUTS, serving=True, split_since=-inf if had_it else inf
+    )
+    site.link._peers.in_step_at -= 100
+    assert await site.meet(-inf, split_since=time.monotonic()) is is_sent
