@@ -19,7 +19,12 @@ from lvskeeper.core.ipvs.sync_messages import (
 )
 from lvskeeper.core.ipvs.sync_peers import SyncPeers
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
-from lvskeeper.daemon.director.sync.outdated_entries import IDLE_TIMEOUT, OutdatedEntries, last_use
+from lvskeeper.daemon.director.sync.outdated_entries import (
+    IDLE_TIMEOUT,
+    ROUNDING,
+    OutdatedEntries,
+    last_use,
+)
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.proc import (
@@ -148,8 +153,11 @@ class IpvsLink:
 
     def _is_news(self, entry: ListedConnection, timeouts: Timeouts) -> bool:
         """Return false if the peer has had *entry*, and no packet has come since the failure."""
-        is_known = entry.is_synced or entry.virtual.address in self._peers_vips
-        return not is_known or last_use(entry, timeouts) > self._failed_at
+        used_at = last_use(entry, timeouts)
+        if entry.is_synced:
+            return used_at > self._failed_at
+        # With fast adverts, this connection may have begun within a second of the failure.
+        return entry.virtual.address not in self._peers_vips or used_at + ROUNDING > self._failed_at
 
     def _has_no_clients(self) -> bool:
         return self._packets_then is not None and count_packets() == self._packets_then

@@ -121,9 +121,11 @@ async def test_a_serving_peer_gets_only_what_it_may_lack(site, entry, complete_s
     assert await site.meet(complete_since, split_since=-inf) is is_sent
 
 
-@pytest.mark.parametrize(("had_it", "is_sent"), [(True, False), (False, True)])
-async def test_the_peer_knows_the_connections_of_a_vip_that_it_had(site, had_it, is_sent):
-    site.connect(Forward.DR, OTHER, left=LIFETIME - 100)
+@pytest.mark.parametrize(
+    ("had_it", "age", "is_sent"), [(True, 100, False), (True, 1, True), (False, 100, True)]
+)
+async def test_the_peer_knows_the_connections_of_a_vip_that_it_had(site, had_it, age, is_sent):
+    site.connect(Forward.DR, OTHER, left=LIFETIME - age)
     await site.meet()
     await site.link.fill_peers(
         site._spec, TIMEOUTS, serving=True, split_since=-inf if had_it else inf
