@@ -132,3 +132,13 @@ async def test_the_peer_knows_the_connections_of_a_vip_that_it_had(site, had_it,
     )
     site.link._peers.in_step_at -= 100
     assert await site.meet(-inf, split_since=time.monotonic()) is is_sent
+
+
+async def test_a_second_master_sends_only_when_it_has_had_a_packet(site, monkeypatch):
+    site.connect(Forward.DR)
+    monkeypatch.setattr(ipvs_link, "count_packets", lambda: 7)
+    await site.meet()
+    site.link._peers.in_step_at -= 100
+    assert not await site.meet(-inf)
+    monkeypatch.setattr(ipvs_link, "count_packets", lambda: 8)
+    assert await site.meet(-inf)
