@@ -59,7 +59,7 @@ class IpvsLink:
         """This director may have missed the end of a connection without a packet since then."""
         self._outdated = OutdatedEntries()
         self._transfer_since: float | None = None
-        """All open connections have had a message since then, so the others can be found."""
+        """After a full transfer: an entry without a message since this time is outdated."""
         self._peers_vips = set[Address]()
         """The addresses of VRRP that the peer had well before the link failed."""
         self._vips_since = inf
@@ -104,7 +104,7 @@ class IpvsLink:
         """Send the connections to peers that lack them, unless this backup has only copies.
 
         *carries_nat* is whether only IPVS knows the connections through NAT. Since *split_since*,
-        this director has been master of the same part of the instances; it is infinite for all.
+        this director has been master of the same part of the instances; ``inf`` if of all.
 
         An outdated entry would revive a closed connection at the peer, which counts for its limits.
         """
