@@ -45,7 +45,7 @@ class SyncPeers:
         return Beat(self._node, ready, peers, self.is_before_failure(complete_since))
 
     def is_before_failure(self, moment: float) -> bool:
-        """Return whether the link has worked after *moment*; a deaf peer says so only later."""
+        """Return whether the link has worked well after *moment*; a one-way failure shows late."""
         return moment < self.in_step_at - 2 * PEER_TIMEOUT
 
     def are_complete(self, nodes: Iterable[int]) -> bool:
