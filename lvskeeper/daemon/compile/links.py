@@ -43,8 +43,8 @@ def units_of(router: RouterSpec) -> Iterator[Unit]:
         )
         for config in router.instances
     }
-    with_virtual_mac = {
-        config.spec.key
+    devices = {
+        config.spec.key: config.vmac.name
         for config in router.instances
         if config.vmac and config.vmac.mac and not config.vmac.xmit_base
     }
@@ -55,7 +55,8 @@ def units_of(router: RouterSpec) -> Iterator[Unit]:
         names = (*(name for key in members for name in links[key]), *tracked)
         if members:
             needed = tuple(dict.fromkeys(filter(None, names)))
-            yield Unit(members, needed, not with_virtual_mac.isdisjoint(members))
+            virtual = tuple((key, devices[key]) for key in members if key in devices)
+            yield Unit(members, needed, virtual)
 
 
 def _tracked(tracks: tuple[Track, ...]) -> list[str]:

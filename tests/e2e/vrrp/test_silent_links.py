@@ -124,7 +124,22 @@ def firewalls_close(folder, **shape):
         wait_until(lambda: " gets no answer over IP" in explained(first))
 
 
-ends, test_story = side_by_side([the_master_loses_a_link, without_the_keyword, firewalls_close])
+def a_virtual_mac_is_tested_without_clients(folder):
+    """The answers leave from the directors' own addresses, so they are no evidence."""
+    with two_networks(folder, Shape(lines="use_vmac", interval=0.5)) as (site, first, second):
+        site.start()
+        wait_for_neighbours(site)
+        site.lose(ADVERTS)
+        one_master_stays(site, first)
+        assert not second.daemon.events("vrrp_state_changed", new="MASTER")
+        site.lose(f"iifname {FRONT}-{first.number} ether saddr 00:00:5e:00:01:33")
+        site.traffic.wait_for(second)
+
+
+ends, test_story = side_by_side([
+    the_master_loses_a_link, without_the_keyword, firewalls_close,
+    a_virtual_mac_is_tested_without_clients,
+])  # fmt: skip
 
 
 @pytest.mark.long

@@ -55,10 +55,10 @@ class Evidence:
         self.unit: Final = unit
         self.comparison: Final = Comparison()
         self.ip_test: IpTest | None = None
-        self._mac_test: Final = VirtualMacTest()
+        self.mac_test: Final = VirtualMacTest(key for key, _ in unit.virtual_devices)
         self.findings = Findings()
         self.vouches = True
-        self.doubts = self.has_adverts = self.is_master = False
+        self.doubts = self.has_adverts = self.has_mac_frames = self.is_master = False
         self.tapped: list[str] = []
         """The links on which a master must watch the traffic of its addresses."""
         self.tested_links: Sequence[Link] = ()
@@ -69,7 +69,8 @@ class Evidence:
     def is_idle(self, now: float) -> bool:
         """Return whether it has nothing to say, as long as all links are whole and shared."""
         is_plain = self.vouches and self.ip_test is None and self.findings == Findings()
-        return is_plain and not self._mac_test.is_running and self.comparison.is_idle(now)
+        tests_mac = self.mac_test.is_running or self.mac_test.receives_all(now)
+        return is_plain and not (tests_mac or self.has_mac_frames) and self.comparison.is_idle(now)
 
     def copies(self, *, mute: bool) -> bool:
         """Return whether to copy an advert; a refused advert needs a test first."""
@@ -100,7 +101,7 @@ class Evidence:
         self.is_master = situation.master
         self.tapped = [link.name for link in self.tested_links if test and test.needs_traffic]
         ahead = [self.comparison.is_ahead_of(rival.peer.node, proof) for rival in able]
-        passes_mac = not self.unit.has_virtual_mac or self._test_virtual_mac(ways, situation, now)
+        passes_mac = not self.unit.virtual_devices or self._test_virtual_mac(ways, situation, now)
         if rivals:  # to lose the peers is no evidence
             can_serve = bool(ways) and proof > Proof.NONE and passes_mac
             self.vouches = can_serve or (any(ahead) and all(ahead))
@@ -151,8 +152,10 @@ class Evidence:
             self.ip_test, self.tested_links = None, ()
 
     def _test_virtual_mac(self, ways: Sequence[Link], situation: Situation, now: float) -> bool:
-        test = self._mac_test
-        test.follow(situation.rivals if situation.master else (), situation.master_down, now)
+        test, rivals = self.mac_test, situation.rivals if situation.master else ()
+        is_cut = any(link.was_shared and not link.reaches_peer for link in ways)
+        test.follow(rivals, situation.master_down, now, is_cut=is_cut)
+        self.has_mac_frames = test.receives_all(now)
         if test.is_running:
             self.tapped += (link.name for link in ways)
         return test.passes(

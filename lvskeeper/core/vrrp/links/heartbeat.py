@@ -57,6 +57,8 @@ class Detail(Struct, frozen=True, array_like=True):
     """Whether that test has a result now."""
     has_adverts: bool = False
     """Whether it has ever received an original advert."""
+    has_mac_frames: bool = False
+    """Whether a peer's frames arrive from the virtual MAC addresses of these instances."""
 
 
 @final
@@ -105,6 +107,8 @@ class Heartbeat(Struct, frozen=True, array_like=True):
     """The neighbours on links that pass no heartbeats, by the names of the links."""
     latest: dict[int, float] = {}
     """As *echoes*, but from any link."""
+    virtual_mac: int | None = None
+    """The number of the instance from whose virtual MAC address this frame has left."""
 
 
 _DECODER: Final = msgspec.msgpack.Decoder(Heartbeat)

@@ -84,6 +84,11 @@ class Peer:
         """When it last received a heartbeat of this director, or could first have done so."""
         return max([self.since, *self.echoes.values()])
 
+    @property
+    def last_sent(self) -> float:
+        """When it sent the latest heartbeat that has arrived, on its own clock."""
+        return max(last.sent for last in self.arrivals.values())
+
     def is_alive(self, now: float) -> bool:
         """Return whether its heartbeats arrive on any link."""
         return now - self.received <= self.timeout

@@ -77,7 +77,8 @@ class Sender:
             if not (named := self._numbers[key]).has_reports:
                 continue
             tested = found.ip_test is not None and found.ip_test.has_result
-            detail = Detail((), own[key], found.vouches, found.doubts, tested, found.has_adverts)
+            arrivals = found.has_adverts, found.has_mac_frames
+            detail = Detail((), own[key], found.vouches, found.doubts, tested, *arrivals)
             groups.setdefault((found.unit.links, detail), []).append((named.first, named.second))
         self._parts, size, step = [[]], 0, wire.MAX_REPORTED - wire.REPORT_SIZE
         for (links, detail), members in groups.items():
@@ -110,6 +111,11 @@ class Sender:
                 links, now, {"adverts": tuple(copies[at : at + wire.MAX_ADVERTS])}
             )
 
+    def from_virtual_mac(self, key: InstanceKey, device: str, now: float) -> Send:
+        """Return a frame that shows whether the MAC address of the instance *key* passes."""
+        empty = Heartbeat(self._spec.node, self._session, 0, now, self._spec.timing.interval)
+        return Send(device, replace(empty, virtual_mac=self._numbers[key].first))
+
     def _send(
         self,
         links: Mapping[str, Link],
@@ -121,7 +127,7 @@ class Sender:
         """Yield one heartbeat for the carriers; with *everywhere*, an empty one for the others."""
         spec, peers = self._spec, [*self._peers.alive(now)]
         empty = Heartbeat(spec.node, self._session, next(self._serials), now, spec.timing.interval)
-        latest = {peer.session: max(last.sent for last in peer.arrivals.values()) for peer in peers}
+        latest = {peer.session: peer.last_sent for peer in peers}
         full = replace(empty, latest=latest, **content)
         up = [link for link in links.values() if link.up]
         carriers = {OTHER_WAYS: None, **{link.name: link for link in self._carriers(up, now)}}

@@ -27,8 +27,8 @@ class Unit(NamedTuple):
 
     members: tuple[InstanceKey, ...]
     links: tuple[str, ...]
-    has_virtual_mac: bool = False
-    """Whether its adverts leave with a virtual MAC address."""
+    virtual_devices: tuple[tuple[InstanceKey, str], ...] = ()
+    """The members whose adverts leave with a virtual MAC address, each with its device."""
 
     @property
     def family(self) -> int:

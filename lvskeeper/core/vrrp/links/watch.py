@@ -24,7 +24,7 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Apply, Router
 from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT
-from lvskeeper.core.vrrp.order import Condition
+from lvskeeper.core.vrrp.order import Condition, Proof
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, Occasion, State
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
@@ -142,6 +142,9 @@ class LinkWatch:
         """
         if heartbeat.node not in self.spec.names:
             return []
+        if heartbeat.virtual_mac is not None:
+            self._on_virtual_mac(heartbeat.virtual_mac, heartbeat, now)
+            return []
         link = self.links.get(name) if self._sender.is_for(name, heartbeat) else None
         way, echo = name if link else OTHER_WAYS, heartbeat.echoes.get(self._session)
         echo = echo if echo is not None and echo <= now else None
@@ -156,9 +159,8 @@ class LinkWatch:
                 link.on_echo(echo, now)
             if heartbeat.neighbours:
                 link.on_named(Neighbours(heartbeat.neighbours, heartbeat.gateways))
-        for other, named in heartbeat.elsewhere.items():
-            if other in self.links:
-                self.links[other].on_named(named)
+        for other in heartbeat.elsewhere.keys() & self.links.keys():
+            self.links[other].on_named(heartbeat.elsewhere[other])
         if not (peer.take_content(heartbeat, now) and heartbeat.adverts and peer.is_fresh(now)):
             return []
         return [
@@ -168,6 +170,15 @@ class LinkWatch:
             and not self._would_provoke(key, copy)
             and self.copies.is_news(key, peer.node, copy, now)
         ]
+
+    def _on_virtual_mac(self, number: int, heartbeat: Heartbeat, now: float) -> None:
+        """Note a frame from the MAC address of the instance *number*, unless it is a replay."""
+        peer = self.peers.by_node.get(heartbeat.node)
+        if peer is None or peer.session != heartbeat.session:
+            return
+        is_recent = heartbeat.sent > peer.last_sent - ANSWER_TIMEOUT
+        if is_recent and (key := self._key_of(peer, number, now)):
+            self.evidence[key].mac_test.on_frame(key, now)
 
     def _would_provoke(self, key: InstanceKey, copy: CopiedAdvert) -> bool:
         """Return whether a master without evidence would answer *copy*, and draw the clients."""
@@ -292,12 +303,12 @@ class LinkWatch:
 
     def _decide(
         self, evidence: Evidence, router: Router, situation: Situation, now: float
-    ) -> Iterator[Ping | Apply]:
+    ) -> Iterator[Ping | Send | Apply]:
         unit, rivals = evidence.unit, situation.rivals
         evidence.decide(self.spec, situation, now)
         state = (
             evidence.findings, evidence.vouches, evidence.doubts, evidence.has_adverts,
-            evidence.ip_test and evidence.ip_test.has_result,
+            evidence.has_mac_frames, evidence.ip_test and evidence.ip_test.has_result,
             {rival.peer.node: evidence.comparison.counted(rival.peer.node) for rival in rivals},
         )  # fmt: skip
         if state != self._states.get(unit):
@@ -313,6 +324,10 @@ class LinkWatch:
             )
             if neighbours := situation.signs[link.name].ping(targets, now):
                 yield Ping(link.name, neighbours)
+        # Switches learn from these frames, so a master that passes no IP packets sends none.
+        if evidence.findings.proof > Proof.NONE and evidence.mac_test.take_turn(now):
+            for key, device in unit.virtual_devices:
+                yield self._sender.from_virtual_mac(key, device, now)
         self.tapped.update(evidence.tapped if situation.master else ())
         for rival in (rival for rival in rivals if not rival.vouches):
             for instance in (router.instances[key] for key in unit.members):

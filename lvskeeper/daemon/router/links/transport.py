@@ -22,6 +22,8 @@ from lvskeeper.units import NO_ADDRESS, Address, is_link_local
 
 MAX_SURVEYED: Final = 8
 """Links whose neighbours one survey reads; more of them take turns."""
+FROM_VIRTUAL_MAC: Final = b"vmac"
+"""The beginning of a frame that leaves a virtual device. Older versions ignore such frames."""
 
 
 @final
@@ -57,6 +59,7 @@ class Transport:
         """The addresses of the peers, each with the link that leads to it."""
         self._other_devices: set[str] = set()
         """Interfaces that lead to peers, and are no link of an instance."""
+        self._virtual_devices: set[str] = set()
 
     def configure(self, spec: RouterSpec, config: WatchConfig) -> None:
         """Use the links and peers of *config*."""
@@ -65,6 +68,8 @@ class Transport:
         self._close_taps(())
         self._port, self._own = config.port, config.address
         self._watched = {name: None for unit in config.spec.units for name in unit.links}
+        devices = {name for unit in config.spec.units for _, name in unit.virtual_devices}
+        self._virtual_devices = devices - self._watched.keys()
         self._turns = cycle(self._watched)
         self._virtual = frozenset(
             held.address for item in spec.instances for held in item.addresses
@@ -159,6 +164,8 @@ class Transport:
 
     def send(self, data: bytes, link: str) -> None:
         """Send *data* over *link*, and to each peer that is reached through it."""
+        if link in self._virtual_devices:
+            data = FROM_VIRTUAL_MAC + data
         if self._frames is not None:
             for device in self._other_devices if link == OTHER_WAYS else (link,):
                 if self._usable(device):
@@ -175,9 +182,11 @@ class Transport:
 
     def _read_frames(self) -> None:
         for data, device in self._frames.drain() if self._frames else ():
-            # A virtual device gets a copy of each broadcast on the interface below it.
-            if device in self._watched or device in self._other_devices:
-                self._on_message(data, device, None)
+            # A virtual device gets a copy of each broadcast on the interface below it. Only that
+            # device gets a frame that has its own MAC address as the source.
+            is_link = device in self._watched or device in self._other_devices
+            if is_link or (device in self._virtual_devices and data.startswith(FROM_VIRTUAL_MAC)):
+                self._on_message(data.removeprefix(FROM_VIRTUAL_MAC), device, None)
 
     def _read_datagrams(self, sock: DatagramSocket) -> None:
         for data, source in sock.drain():
