@@ -46,8 +46,6 @@ PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 """Where the program of a script is searched, as by `check`. The script gets more folders."""
 OPEN_FILES: Final = 1024
 """Soft limit of open files for scripts. Programs that use select(2) fail with more."""
-UNSAFE_VARIABLES: Final = ("IFS", "LD_LIBRARY_PATH", "LD_PRELOAD")
-"""No script gets these, as in keepalived 2.4: they make a safe file run code from elsewhere."""
 FACT_PREFIX: Final = "LVSKEEPER_"
 _INHERITED: Final = "LVSKEEPER_FOR_SCRIPTS_"
 

@@ -28,7 +28,6 @@ from lvskeeper.daemon.scripts.child import (
     KILL_DELAY,
     OPEN_FILES,
     OURSELVES,
-    UNSAFE_VARIABLES,
     ChildProcess,
     Identity,
     Output,
@@ -240,8 +239,6 @@ class _Host:
             all_groups = run.rules is None or run.rules.supplementary_groups
             who = await self._identity((run.user, run.group, all_groups))
             variables = environment(run.facts, locale=run.rules is None)
-            unsafe = () if run.options.trusted else UNSAFE_VARIABLES
-            removed = [name for name in unsafe if variables.pop(name, "")]
             if run.rules is not None:
                 argv = (locate(argv[0], run.rules, variables["PATH"]) or argv[0], *argv[1:])
             rights = await self._rights(argv, run.options, who)
@@ -269,8 +266,6 @@ class _Host:
                 output.listen()
                 code = await asyncio.shield(child.ended)
                 written = output.finish()
-            if code > 0 and removed:
-                written += f" (scripts do not get {', '.join(removed)}: set it in the script)"
         except (OSError, ValueError, LookupError) as error:
             self._send(Unstarted(run.id, _why_unstarted(error, argv[0])))
         except asyncio.CancelledError:

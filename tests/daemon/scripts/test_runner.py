@@ -72,15 +72,13 @@ async def test_much_output_is_read_beside_endless_output(runner: ScriptRunner) -
     assert (result.code, result.output[-3:]) == (0, "end")
 
 
-async def test_a_script_gets_no_variable_that_loads_other_code(
+async def test_a_script_gets_the_library_path_of_the_daemon(
     runner: ScriptRunner, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("IFS", "LD_LIBRARY_PATH", "LD_PRELOAD", "WEB_PORT"):
         monkeypatch.setenv(name, ":")
     script = Script(("printenv", "IFS", "LD_LIBRARY_PATH", "LD_PRELOAD", "WEB_PORT"))
-    assert (await runner.run(script, None)).output == (
-        ": (scripts do not get IFS, LD_LIBRARY_PATH, LD_PRELOAD: set it in the script)"
-    )
+    assert (await runner.run(script, None)).output.split() == [":"] * 4
 
 
 async def test_the_host_does_not_load_what_only_tls_needs(runner: ScriptRunner) -> None:
