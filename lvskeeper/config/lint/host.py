@@ -84,7 +84,7 @@ class Host(Protocol):
         ...
 
     def fifo_problem(self, path: str, users: Sequence[str]) -> Unstartable | None:
-        """Return why the daemon refuses the FIFO at *path*, which *users* may have made."""
+        """Return why no script may read the FIFO at *path*, which *users* may have made."""
         ...
 
     def has_group(self, name: str) -> bool:

@@ -116,7 +116,7 @@ def lint_host(built: Built, directives: Sequence[Directive], host: Host) -> Iter
 
 
 def _fifos(built: Built, host: Host) -> Iterator[Diagnostic]:
-    """Find FIFOs that another user has made."""
+    """Find FIFOs with a script that another user has made."""
     if built.config.vrrp is None:
         return
     given, defaults = built.config.vrrp.globals, built.config.script_defaults
@@ -126,12 +126,13 @@ def _fifos(built: Built, host: Host) -> Iterator[Diagnostic]:
         ("vrrp_notify_fifo", given.vrrp_notify_fifo, given.vrrp_notify_fifo_script),
         ("lvs_notify_fifo", given.lvs_notify_fifo, given.lvs_notify_fifo_script),
     ):
-        if fifo is None or keyword not in lines:
+        if fifo is None or reader is None or keyword not in lines:
             continue
         if problem := host.fifo_problem(fifo.path, fifo.users(reader, defaults)):
             message = f"FIFO {fifo.path} cannot be used: {problem.reason}"
-            span = lines[keyword].span(1)
-            yield warning(Code.SCRIPT, span, message, problem.hint, blocks_switch=True)
+            # An upgrade must not end a script that works, but that user must block no reload.
+            report = error if host.for_user else warning
+            yield report(Code.SCRIPT, lines[keyword].span(1), message, problem.hint)
 
 
 def _control_group(built: Built, host: Host) -> Iterator[Diagnostic]:

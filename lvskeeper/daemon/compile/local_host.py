@@ -156,7 +156,7 @@ class LocalHost:
         return weakness(argv, who) or (self.service.command_problem(argv) if self.service else "")
 
     def fifo_problem(self, path: str, users: Sequence[str]) -> Unstartable | None:
-        """Return why the daemon refuses the FIFO at *path*, which *users* may have made."""
+        """Return why no script may read the FIFO at *path*, which *users* may have made."""
         from lvskeeper.daemon.scripts.security import fifo_refusal
         from lvskeeper.kernel.system.accounts import user_ids
 

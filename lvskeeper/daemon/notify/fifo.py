@@ -14,7 +14,6 @@ from typing import Final, final
 
 from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY
 from lvskeeper.daemon.scripts.runner import TRUSTED, ScriptRunner
-from lvskeeper.daemon.scripts.security import fifo_refusal
 from lvskeeper.daemon.specs.common import FIFO_MODE, Fifo, Script
 from lvskeeper.kernel.system.safe_paths import located, open_file, remove
 
@@ -51,7 +50,7 @@ class FifoWriter:
         self._owning: asyncio.Task[None] | None = None
         self._made = _make(spec.path)
         try:
-            self._fd = _open(spec.path, spec.owners)
+            self._fd = _open(spec.path)
         except OSError:
             if self._made:
                 remove(spec.path)
@@ -59,6 +58,11 @@ class FifoWriter:
         self.set_mode(spec.mode)
         if spec.user or spec.group:
             self.own(spec)
+
+    @property
+    def owner(self) -> int:
+        """The ID of the user that owns the open pipe."""
+        return os.fstat(self._fd).st_uid
 
     def set_mode(self, mode: int) -> None:
         """Change the mode, if lvskeeper made the pipe."""
@@ -217,17 +221,13 @@ def _make(path: str) -> bool:
     return True
 
 
-def _open(path: str, owners: tuple[int, ...]) -> int:
+def _open(path: str) -> int:
     """Open the pipe for both directions, so that it needs no reader and keeps its lines."""
     if not stat.S_ISFIFO(os.lstat(path).st_mode):
         # Check the type before opening, because opening a device may have side effects.
         raise FileExistsError(0, "the path exists and is not a FIFO", path)
     fd = open_file(path, os.O_RDWR | os.O_NONBLOCK | os.O_NOFOLLOW)
-    found = os.fstat(fd)
-    if not stat.S_ISFIFO(found.st_mode):
+    if not stat.S_ISFIFO(os.fstat(fd).st_mode):
         os.close(fd)
         raise FileExistsError(0, "the path exists and is not a FIFO", path)
-    if problem := fifo_refusal(found.st_uid, (os.geteuid(), *owners)):
-        os.close(fd)
-        raise FileExistsError(0, f"{problem.reason}. {problem.hint}", path)
     return fd

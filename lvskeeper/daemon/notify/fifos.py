@@ -1,5 +1,6 @@
 """The named pipes of one role, each with its reader: opens, keeps and closes them."""
 
+import os
 from collections.abc import Callable, Hashable, Iterable
 from typing import final
 
@@ -8,6 +9,7 @@ from msgspec import Struct
 from lvskeeper.daemon.notify.fifo import FifoWriter
 from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY, FifoReader
 from lvskeeper.daemon.scripts.runner import ScriptRunner
+from lvskeeper.daemon.scripts.security import fifo_refusal
 from lvskeeper.daemon.specs.common import Fifo
 
 
@@ -16,6 +18,8 @@ class _Pipe(Struct):
     spec: Fifo
     writer: FifoWriter
     reader: FifoReader | None = None
+    is_trusted: bool = False
+    """Whether its owner may send lines to a reader. That lasts while a reload changes the owner."""
 
 
 @final
@@ -99,7 +103,12 @@ class Fifos:
         if pipe.spec.mode != fifo.mode:
             pipe.writer.set_mode(fifo.mode)
         pipe.spec = fifo
-        self._put_reader(pipe)
+        problem = fifo_refusal(pipe.writer.owner, (os.geteuid(), *fifo.owners))
+        if problem is None or pipe.is_trusted:
+            pipe.is_trusted = True
+            self._put_reader(pipe)
+        elif fifo.reader is not None:
+            self._on_problem(f"FIFO {fifo.path} cannot be used: {problem.reason}. {problem.hint}")
 
     def _put_reader(self, pipe: _Pipe) -> None:
         """Start the configured reader of *pipe* after the old one has ended, if it has changed.

@@ -55,14 +55,12 @@ def _root_rights(path: str, who: Account) -> tuple[str, str]:
 
 
 def fifo_refusal(owner: int, trusted: Collection[int]) -> Unstartable | None:
-    """Return why a FIFO of the user *owner* must not be used, unless it is root or *trusted*.
-
-    That user could take the events away, or send false events to the reader.
-    """
+    """Return why no script may read a FIFO of the user *owner*, unless it is root or *trusted*."""
     if owner == 0 or owner in trusted:
         return None
     hint = "Remove it, or write the name of its owner after its path in the configuration."
-    return Unstartable(f"it belongs to another user (ID {owner})", hint)
+    reason = f"it belongs to another user (ID {owner}), who could send false events to its script"
+    return Unstartable(reason, hint)
 
 
 def weak_program(argv: Sequence[str]) -> str:

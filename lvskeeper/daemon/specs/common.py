@@ -60,7 +60,7 @@ class Fifo(Struct, frozen=True):
     reader: Script | None = None
     """Started with the path of the pipe as its last argument."""
     owners: tuple[int, ...] = ()
-    """IDs of the users that may have made it, beside root and the daemon's user."""
+    """IDs of the users that may own it if it has a reader, beside root and the daemon's user."""
     mode: int = FIFO_MODE
     """Its mode, if the daemon creates it."""
 

@@ -298,6 +298,15 @@ def fifo_of_another_user():
         assert cause in report, report
         assert fix in report, report
     assert not Path("/tmp/lines").exists()
+    assert sh(f"{PROGRAM} -t").returncode
+
+
+@shared
+def fifo_of_a_monitor():
+    sh("mkfifo /tmp/fifo; chown 1 /tmp/fifo")
+    start("-n", "global_defs {\n vrrp_notify_fifo /tmp/fifo\n}\n" + conf())
+    assert sh("grep -m 1 MASTER /tmp/fifo").stdout == 'INSTANCE "VI_1" MASTER 100\n'
+    assert "FIFO" not in sh(f"{PROGRAM} -t").stderr
 
 
 @shared
