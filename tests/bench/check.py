@@ -6,8 +6,9 @@ from pathlib import Path
 
 from bench import ipvs_tool
 from bench.measure import Row, at_once, cpu_of, middle_pair, show_confirmed
-from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, RELEASE, against_release, command_of
+from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, against_release, command_of
 from support.config.big_config import generate
+from support.versions import LAST_RELEASE
 
 
 def compare(real_servers: int, rounds: int, goal: float | None = None) -> list[Row]:
@@ -17,7 +18,7 @@ def compare(real_servers: int, rounds: int, goal: float | None = None) -> list[R
         file.write_text(generate(real_servers))
         own, release = (
             [*ON_ONE_PROCESSOR, *command_of(program), "-m", "lvskeeper", "check", str(file)]
-            for program in (OWN, RELEASE)
+            for program in (OWN, LAST_RELEASE)
         )
         what = f"check of {real_servers:,} real servers"
         seconds = middle_pair(rounds, lambda: at_once(cpu_of, [own, release]))

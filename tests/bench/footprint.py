@@ -13,13 +13,13 @@ from bench.whole_daemon import (
     KEEPALIVED,
     LIMIT,
     OWN,
-    RELEASE,
     against_release,
     beside_release,
     costs,
     daemon,
     services,
 )
+from support.versions import LAST_RELEASE
 
 INSTANCE: Final = (
     "vrrp_instance web {\nstate MASTER\ninterface eth0\nvirtual_router_id 1\npriority 255\n"
@@ -65,7 +65,7 @@ def access_list() -> list[Row]:
     with tempfile.NamedTemporaryFile("w") as file:
         Path(file.name).write_text("\n".join(long_list_of_networks()))
         text = SERVICE % f"deny file {file.name}"
-        rounds = [(_start(OWN, text), _start(RELEASE, text)) for _ in range(3)]
+        rounds = [(_start(OWN, text), _start(LAST_RELEASE, text)) for _ in range(3)]
     least = list(map(min, zip(*rounds, strict=True)))
     return [against_release("start with 100,000 denied networks", least, 1.3)]
 
@@ -78,7 +78,7 @@ def memory(what: str, text: str) -> list[Row]:
             time.sleep(3)  # nothing of the start is left to do then
             return running.memory()
 
-    own, before, theirs = map(megabytes, (OWN, RELEASE, KEEPALIVED))
+    own, before, theirs = map(megabytes, (OWN, LAST_RELEASE, KEEPALIVED))
     return [against_release(what, (own, before), 1.15), Row(what, own, KEEPALIVED, theirs)]
 
 

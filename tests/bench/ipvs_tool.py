@@ -9,8 +9,9 @@ import tempfile
 
 from bench.measure import Row, at_once, cpu_of, middle_pair, show
 from bench.program import DESTINATIONS, SERVICES, namespace
-from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, RELEASE, against_release, command_of
+from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, against_release, command_of
 from support.ipvs.big_table import restore_lines
+from support.versions import LAST_RELEASE
 
 PYTHON = (sys.executable, "-I", "-c")
 TOOL = (
@@ -38,7 +39,7 @@ def start() -> list[Row]:
     """Return the row of the start."""
     commands = [
         [*ON_ONE_PROCESSOR, *command_of(program), "-c", TOOL[-1], "--version"]
-        for program in (OWN, RELEASE)
+        for program in (OWN, LAST_RELEASE)
     ]
     seconds = middle_pair(21, lambda: at_once(cpu_of, commands))
     return [against_release("start of lvskeeper ipvs", seconds, 1.15)]

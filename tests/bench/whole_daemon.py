@@ -26,6 +26,7 @@ from typing import Final
 from bench.measure import Row, at_once, wait_until
 from support.keepalived.program import pid_files
 from support.paths import ROOT, TESTS
+from support.versions import LAST_RELEASE, unpack
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
@@ -33,8 +34,6 @@ from lvskeeper.lab.netns import Namespace
 OWN: Final = "lvskeeper"
 KEEPALIVED: Final = "keepalived"
 HAPROXY: Final = "HAProxy"
-RELEASE: Final = "28ba09f5"
-"""The commit of the release that the limits refer to."""
 ON_ONE_PROCESSOR: Final = ("taskset", "--cpu-list", str(max(os.sched_getaffinity(0))))
 PER_SERVICE: Final = 20
 PORTS: Final = {"TCP_CHECK": 8080, "HTTP_GET": 8080, "SSL_GET": 8443}
@@ -104,9 +103,7 @@ def source_of(program: str) -> Path:
         return ROOT
     folder = Path(_scratch().name, program)
     folder.mkdir()
-    archive = ["git", "-C", ROOT, "archive", program, "lvskeeper", "packaging/bpf.sh"]
-    packed = subprocess.run(archive, check=True, stdout=subprocess.PIPE).stdout
-    subprocess.run(["tar", "-x", "-C", folder], input=packed, check=True)
+    unpack(program, folder, "lvskeeper", "packaging/bpf.sh")
     subprocess.run(["packaging/bpf.sh"], cwd=folder, check=True, stdout=subprocess.DEVNULL)
     compileall.compile_dir(folder, quiet=1)
     return folder
@@ -303,11 +300,11 @@ def beside_release(
     text: str, *, servers: bool = False, text_of_release: str = ""
 ) -> Iterator[list[Daemon]]:
     """Start lvskeeper and its last release on one processor, and wait until both are ready."""
-    source_of(RELEASE)
+    source_of(LAST_RELEASE)
     with contextlib.ExitStack() as stack:
         both = [
             stack.enter_context(daemon(program, file, servers=servers, prefix=ON_ONE_PROCESSOR))
-            for program, file in ((OWN, text), (RELEASE, text_of_release or text))
+            for program, file in ((OWN, text), (LAST_RELEASE, text_of_release or text))
         ]
         for running in both:
             running.wait_until_ready()
@@ -321,4 +318,4 @@ def costs(both: Sequence[Daemon], work: Callable[[Daemon], object]) -> list[floa
 
 def against_release(what: str, values: Sequence[float], limit: float) -> Row:
     """Return the row for the *values* of lvskeeper and of its last release."""
-    return Row(what, values[0], f"lvskeeper {RELEASE}", values[1], limit)
+    return Row(what, values[0], f"lvskeeper {LAST_RELEASE}", values[1], limit)

@@ -12,11 +12,12 @@ from dataclasses import replace
 import pytest
 from support.package.conf_sites import SITES, Site
 from support.package.debian_box import ROOT
-from support.package.debian_builds import RELEASED, drop_in_of, package_of
+from support.package.debian_builds import drop_in_of, package_of
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS, DebianVm
 from support.package.installed_director import installed_director, set_up_machine, who
 from support.pair.joined_pair import FIRST_CONFIGURATION, VIP
+from support.versions import LAST_RELEASE
 
 pytestmark = [
     pytest.mark.root,
@@ -163,7 +164,7 @@ def first_site(number):
 
 
 def test_the_manual_upgrades_a_released_pair_that_then_reboots_under_traffic(package, release):
-    old = package_of(RELEASED, release)
+    old = package_of(LAST_RELEASE, release)
     disk = disk_with(old, release, f"{PREPARE} netbase; systemctl disable snmpd")
     version = package.name.split("_")[1].rpartition("+")[0]
     manual = (ROOT / "docs/install.md").read_text()

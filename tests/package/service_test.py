@@ -32,6 +32,7 @@ from support.package.debian_builds import package_of
 from support.package.debian_disk import Disk, disk_with
 from support.package.debian_vm import TEST_SECONDS, booted_once
 from support.package.installed_director import InstalledDirector, installed_director, who
+from support.versions import BEFORE_BPF_UNIT, LAST_RELEASE
 
 pytestmark = [
     pytest.mark.root,
@@ -41,8 +42,6 @@ pytestmark = [
 
 FILE: Final = "/etc/lvskeeper/lvskeeper.conf"
 START: Final = "systemctl enable --now lvskeeper"
-OLD_COMMIT: Final = "1cb8859e"
-"""The last release before the loader of eBPF programs had a unit."""
 ROLLBACK_SECONDS: Final = 60
 
 
@@ -225,14 +224,15 @@ def test_keywords_work_for_one_host_in_the_file_of_keepalived(director: Installe
     director.is_well()
 
 
-def test_an_upgrade_and_the_way_back_keep_connections(release_package: Path, release: str) -> None:
-    old = package_of(OLD_COMMIT, release)
+@pytest.mark.parametrize("commit", [LAST_RELEASE, BEFORE_BPF_UNIT])
+def test_an_upgrade_and_the_way_back_keep_connections(release_package, release, commit):
+    old = package_of(commit, release)
     new_needs = "apt-get install -y netbase 'libpython3.[0-9]+$'"  # the VM cannot download them
     with ebpf_director(disk_with(old, release, new_needs)) as director:
         vm = director.vm
         vm.write({
             "/tmp/old.deb": old.read_bytes(), "/tmp/new.deb": release_package.read_bytes(),
-            # The old package cannot start with the keywords
+            # The oldest package cannot start with the keywords
             FILE: configuration(),
         })  # fmt: skip
         vm.run(START)

@@ -11,14 +11,14 @@ import sys
 
 import pytest
 from support.package.debian_box import ROOT, Machine, host_release
-from support.package.debian_builds import RELEASED, drop_in_of, package_of, upgraded
+from support.package.debian_builds import drop_in_of, package_of, upgraded
 from support.package.debian_vm import TEST_SECONDS
 from support.package.machine_queries import addresses
+from support.versions import BEFORE_BPF_UNIT, BEFORE_KEPT_LIBRARIES, LAST_RELEASE
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
-EARLIER = "1cb8859e"
 OWN, KEEPALIVED = "/etc/lvskeeper/lvskeeper.conf", "/etc/keepalived/keepalived.conf"
 CONFIG = """vrrp_instance web {
     version 3
@@ -101,9 +101,11 @@ class Box:
 def prepared(package, tmp_path_factory):
     """A machine with all that the packages need, and none of them installed."""
     folder = tmp_path_factory.mktemp("next")
-    released = package_of(RELEASED, host_release())
+    older = package_of(BEFORE_KEPT_LIBRARIES, host_release())
+    released = package_of(LAST_RELEASE, host_release())
     versions = {
-        "earlier": [package_of(EARLIER, host_release())],
+        "oldest": [package_of(BEFORE_BPF_UNIT, host_release())],
+        "older": [older, drop_in_of(older)],
         "released": [released, drop_in_of(released)],
         "new": [package, drop_in_of(package)],
         "next": [upgraded(file, folder) for file in (package, drop_in_of(package))],
@@ -134,7 +136,7 @@ def switched(box, version="new"):
     return box.serves("keepalived")
 
 
-@pytest.mark.parametrize("version", ["earlier", "released", "new"])
+@pytest.mark.parametrize("version", ["oldest", "older", "released", "new"])
 def test_a_refused_file_leaves_the_daemon_at_work_until_the_repair(box, version):
     box.install(f"{version}/main")
     pid = box.start("lvskeeper")
@@ -153,6 +155,22 @@ def test_a_refused_file_leaves_the_daemon_at_work_until_the_repair(box, version)
     box.run("dpkg -i /root/next/main.deb; dpkg --verify lvskeeper | grep -v ' c /etc/' || true")
     assert len(box.run("ls /usr/lib/lvskeeper/in-use").split()) == 1
     assert not box.run("find /usr/lib/lvskeeper/lib -name msgspec")
+
+
+@pytest.mark.parametrize("unit", ["lvskeeper", "keepalived"])
+def test_an_upgrade_refuses_before_it_ends_the_script_of_a_fifo(box, unit):
+    switched(box, "older") if unit == "keepalived" else box.install("older/main")
+    box.run("mkfifo -m 666 /run/events; chown nobody /run/events")
+    text = "global_defs {\n notify_fifo /run/events %s\n notify_fifo_script /bin/cat\n}\n" + CONFIG
+    pid = box.start(unit, text % "")
+    output = box.install("new/*" if unit == "keepalived" else "new/main")
+    assert "error: FIFO /run/events cannot be used: it belongs to another user" in output
+    assert box.pid(unit) == pid
+
+    box.write(OWN if unit == "lvskeeper" else KEEPALIVED, text % "nobody")
+    box.run("lvskeeper restart")
+    assert box.serves(unit) != pid
+    wait_until(lambda: box.call("pgrep -xf '.*/cat /run/events'")[0] == 0, "no reader")
 
 
 def test_a_start_that_fails_fails_the_package_until_the_repair(box):
@@ -199,7 +217,7 @@ def test_an_upgrade_follows_no_link_and_keeps_modes_and_the_policy(box):
 def test_a_downgrade_names_what_the_older_version_cannot_read(box):
     box.install("new/main")
     pid = box.start("lvskeeper", NEW_KEYWORD + CONFIG)
-    _, output = box.apt("install /root/released/main.deb")
+    _, output = box.apt("install /root/older/main.deb")
     assert re.search(f"{OWN}:2:2: error: .*notify_timeout", output)
     assert box.pid("lvskeeper") == pid
     box.write(OWN, CONFIG)
@@ -211,21 +229,22 @@ def test_a_downgrade_names_what_the_older_version_cannot_read(box):
 
 def test_orders_from_before_a_downgrade_do_not_come_back(box):
     stored = "/var/lib/lvskeeper/overrides.json"
-    for version, stays in (("released", True), ("earlier", False)):
+    for version, stays in (("released", True), ("older", True), ("oldest", False)):
         box.install(f"{version}/main")
         box.write(stored, "{}")
         box.install("new/main")
         assert (box.call(f"test -e {stored}")[0] == 0) is stays
 
 
-def test_the_manual_upgrades_the_released_drop_in_and_goes_back(box):
-    pid = switched(box, "released")
+@pytest.mark.parametrize("version", ["older", "released"])
+def test_the_manual_upgrades_the_released_drop_in_and_goes_back(box, version):
+    pid = switched(box, version)
     box.install("new/*")
     assert box.is_lvskeeper()
     assert box.serves("keepalived") != pid
     assert box.run("journalctl -u keepalived").count("daemon_started") == 2
     assert box.call("systemctl start lvskeeper")[0]
-    box.install("released/*")
+    box.install(f"{version}/*")
     assert box.is_lvskeeper()
     assert box.run("lvskeeper --version").split()[1] in box.run("lvskeeper status -o wide")
 

@@ -5,13 +5,14 @@ from random import Random
 
 import msgspec
 import pytest
-from sim.election.code import RELEASE, code_of
+from sim.election.code import code_of
 from sim.election.findings import FINDINGS
-from sim.election.judge import MIXED, SETUPS, stories_of, verdict
+from sim.election.judge import MIXED, MIXED_VERSIONS, SETUPS, stories_of, verdict
 from sim.election.limits import LIMITS
 from sim.election.setups import Setup
 from sim.election.story import play, simulate
 from support.paths import ROOT
+from support.versions import BEFORE_ONE_ORDER
 
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.replay import differences, replay
@@ -34,7 +35,7 @@ def test_the_stories_that_a_release_has_lost(finding):
 @pytest.mark.parametrize("finding", FINDINGS)
 def test_the_judge_finds_the_faults_of_a_release_that_had_them(finding):
     setup, story = FINDINGS[finding]
-    assert verdict(replace(setup, versions=(RELEASE,) * 3), story)
+    assert verdict(replace(setup, versions=(BEFORE_ONE_ORDER,) * 3), story)
 
 
 @pytest.mark.parametrize(
@@ -228,7 +229,7 @@ def test_a_forced_handover_outlasts_a_restart():
 
 @pytest.mark.long
 @pytest.mark.parametrize("watch", [False, True])
-@pytest.mark.parametrize("versions", [("current", RELEASE), (RELEASE, "current")], ids="+".join)
+@pytest.mark.parametrize("versions", MIXED_VERSIONS, ids="+".join)
 def test_a_handover_lasts_beside_a_release(versions, watch):
     async def work(site):
         await site.start()

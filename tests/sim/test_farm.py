@@ -10,13 +10,13 @@ from sim.farm.ipvs import SCHEDULERS
 from sim.farm.judge import faults_of
 from sim.farm.servers import Fault
 from sim.farm.stories import HTTP, KINDS, Story, story_of
-from support.paths import ROOT, TESTS
+from support.paths import TESTS
+from support.versions import BEFORE_ONE_ORDER, unpack
 
 from lvskeeper.core.redispatch.budget import RESERVE
 
 SEEDS = 4
 """`make stories` plays many more."""
-WORSE_RELEASE = "87cca85e"
 DEATH = Story(1, (Fault(0, "refuses", 10.5, 30),), rate=20, seconds=30)
 
 
@@ -28,9 +28,7 @@ def test_no_story_is_worse_than_with_the_plain_schedule(kind):
 
 @pytest.mark.long
 def test_the_stories_find_the_faults_of_a_release_that_had_them(tmp_path):
-    archive = ["git", "-C", ROOT, "archive", WORSE_RELEASE, "lvskeeper"]
-    packed = subprocess.run(archive, check=True, stdout=subprocess.PIPE).stdout
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=packed, check=True)
+    unpack(BEFORE_ONE_ORDER, tmp_path, "lvskeeper")
     judge = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m", "sim.farm.judge", "0", "7"]
     printed = subprocess.run(judge, cwd=tmp_path, check=False, stdout=subprocess.PIPE, text=True)
     found = {line.split()[0] for line in printed.stdout.splitlines()}

@@ -2,17 +2,20 @@
 
 import contextlib
 import importlib
-import subprocess
+import re
 import sys
 import tempfile
 from functools import cache, lru_cache
+from pathlib import Path
 from unittest import mock
 
 import msgspec
 from sim.election.kernel import STAND_INS
 from support.paths import ROOT
+from support.versions import BEFORE_ONE_ORDER, unpack
 
-CURRENT, RELEASE = "current", "87cca85e"
+CURRENT = "current"
+RELEASES = ROOT / ".cache/versions"
 MODULES = {
     "errors": "errors",
     "specs": "daemon.specs.router",
@@ -29,8 +32,11 @@ MODULES = {
     "orders": "daemon.router.handover.orders",
     "heartbeats": "daemon.router.links.heartbeats",
 }
-CURRENT_MODULES = {"reconciler": "daemon.router.reconciler"}
-RELEASE_MODULES = {
+RECONCILER_MODULES = {
+    "reconciler": "daemon.router.reconciler",
+    "component": "daemon.router.base.component",
+}
+OLDER_MODULES = {
     "driver": "daemon.router.driver",
     "claims": "daemon.router.addresses.claim_listener",
     "links": "daemon.router.tracking.link_table",
@@ -39,11 +45,15 @@ RELEASE_MODULES = {
 
 
 class Code:
-    def __init__(self, own_modules):
+    def __init__(self, version):
+        own_modules = OLDER_MODULES if version == BEFORE_ONE_ORDER else RECONCILER_MODULES
+        package = "lvskeeper" if version == CURRENT else _package_of(version)
         for name, path in (MODULES | own_modules).items():
-            setattr(self, name, importlib.import_module(f"lvskeeper.{path}"))
-        self._is_release = own_modules is RELEASE_MODULES
-        self._shell = [it for name, it in sys.modules.items() if "lvskeeper.daemon.router." in name]
+            setattr(self, name, importlib.import_module(f"{package}.{path}"))
+        self._is_release = version != CURRENT
+        self._shell = [
+            it for name, it in sys.modules.items() if f"{package}.daemon.router." in name
+        ]
         self.received = lru_cache(256)(self._received)
 
     def _received(self, source, destination, ttl, data):
@@ -70,26 +80,25 @@ class Code:
 
 @cache
 def code_of(version):
-    """Import the code of *version*; a release stands beside the current code, under no name."""
-    if version == CURRENT:
-        return Code(CURRENT_MODULES)
-    own = {name: it for name, it in sys.modules.items() if name.partition(".")[0] == "lvskeeper"}
-    archive = ["git", "-C", ROOT, "archive", version, "lvskeeper"]
-    packed = subprocess.run(archive, check=True, stdout=subprocess.PIPE).stdout
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        mock.patch.object(sys, "path", [folder, *sys.path]),
-    ):
-        subprocess.run(["tar", "-x", "-C", folder], input=packed, check=True)
-        for name in own:
-            del sys.modules[name]
-        try:
-            code = Code(RELEASE_MODULES)
-            assert code.driver.__file__.startswith(folder)
-            for kind in (code.specs.RouterSpec, code.orders._Saved):
-                msgspec.json.Decoder(kind)  # it resolves names by their modules
-            return code
-        finally:
-            for name in [name for name in sys.modules if name.partition(".")[0] == "lvskeeper"]:
-                del sys.modules[name]
-            sys.modules.update(own)
+    return Code(version)
+
+
+def _package_of(release):
+    """Make *release* importable beside the current code; return the name of its package.
+
+    It needs a name of its own, because the router imports some features only when it uses them.
+    """
+    name = f"lvskeeper_{release}"
+    if not (RELEASES / name).exists():
+        RELEASES.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=RELEASES) as folder:
+            unpack(release, folder, "lvskeeper")
+            for file in Path(folder).rglob("*.py"):
+                file.write_text(
+                    re.sub(r"(?m)^( *from )lvskeeper\b", rf"\1{name}", file.read_text())
+                )
+            with contextlib.suppress(OSError):  # another process was faster
+                Path(folder, "lvskeeper").rename(RELEASES / name)
+    sys.path.append(str(RELEASES))
+    importlib.invalidate_caches()
+    return name

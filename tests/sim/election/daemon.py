@@ -1,4 +1,4 @@
-"""The router of this checkout on a simulated machine.
+"""The router of this checkout, or of the last release, on a simulated machine.
 
 Its reconciler and its features run unchanged, except those that only work on the kernel.
 """
@@ -7,15 +7,12 @@ import asyncio
 from pathlib import Path
 from unittest import mock
 
-from sim.election.code import CURRENT, code_of
+from sim.election.code import code_of
 from sim.election.kernel import DAEMON, index_of
 from sim.election.network import FRONT, LINKS
 from sim.election.setups import SERVICE, spec_of
 
-from lvskeeper.daemon.ipc import channel
-from lvskeeper.daemon.ipc.requests import Request
-from lvskeeper.daemon.router import reconciler
-from lvskeeper.daemon.router.base.component import Component, Shared
+from lvskeeper.daemon.router.base.component import Component
 
 
 class Daemon:
@@ -150,10 +147,11 @@ _KERNEL_ONLY = ("BfdSessions", "Notifications", "Trackers", "VipFirewallManager"
 _STAND_INS = dict.fromkeys(_KERNEL_ONLY, lambda shared, *_: Component(shared))
 
 
-class CurrentDaemon(Daemon):
-    def __init__(self, machine, context):
-        super().__init__(machine, context, CURRENT)
-        self._shared = shared = Shared(machine.events.append, self._to_supervisor, Path("/run"))
+class ReconcilingDaemon(Daemon):
+    def __init__(self, machine, context, version):
+        super().__init__(machine, context, version)
+        reconciler, emit = self.code.reconciler, machine.events.append
+        self._shared = shared = self.code.component.Shared(emit, self._to_supervisor, Path("/run"))
         with mock.patch.dict(vars(reconciler), _STAND_INS, InterfaceMonitor=Interfaces):
             self._reconciler = reconciler.Reconciler(shared)
         self.driver, self._links = shared.driver, shared.links
@@ -174,17 +172,18 @@ class CurrentDaemon(Daemon):
         self._reconciler.apply(self.spec)
 
     def _to_supervisor(self, message):
-        if isinstance(message, channel.NeedReadiness):
-            self._loop.call_soon(self._reconciler.on_director, channel.Readiness())
+        if isinstance(message, self.code.channel.NeedReadiness):
+            self._loop.call_soon(self._reconciler.on_director, self.code.channel.Readiness())
 
     def _send_heartbeat(self, shortage):
+        channel = self.code.channel
         self._reconciler.on_director(channel.DirectorHeartbeat(channel.DirectorFitness(shortage)))
 
     def _send_states(self, states):
-        self._reconciler.on_director(channel.ServiceStates(states))
+        self._reconciler.on_director(self.code.channel.ServiceStates(states))
 
     async def order(self, order):
-        await self._reconciler.answer(Request(0, order, "root"))
+        await self._reconciler.answer(self.code.requests.Request(0, order, "root"))
 
     async def stop(self):
         self._end_tasks()

@@ -11,12 +11,13 @@ from multiprocessing import Pool
 from random import Random
 from typing import NamedTuple
 
-from sim.election.code import CURRENT, RELEASE
+from sim.election.code import CURRENT
 from sim.election.faults import FAULTS, OF_LINKS, ORDERS
 from sim.election.limits import WORSE, WORSE_THAN_TWO, limit_of
 from sim.election.network import ADVERT, BACK, DATAGRAM, FRONT, IN, OUT, OWN
 from sim.election.setups import KEEPALIVED, NAMES, SERVICE, Setup
 from sim.election.story import SAMPLE, play, play_endings
+from support.versions import BEFORE_ONE_ORDER, LAST_RELEASE
 
 from lvskeeper.core.vrrp.machine.timers import LOWEST, master_down_time
 
@@ -73,9 +74,14 @@ THOROUGH = [
     *(replace(NETWORKS[number], watch=True) for number in (0, 3)),
 ]
 """The setups with all pairs of faults: each addition, with and without the others."""
+MIXED_VERSIONS = [
+    versions
+    for release in (LAST_RELEASE, BEFORE_ONE_ORDER)
+    for versions in ((CURRENT, release), (release, CURRENT))
+]
 MIXED = [
     Setup(versions=versions, watch=watch, layout="two")
-    for versions, watch in product([(CURRENT, RELEASE), (RELEASE, CURRENT)], [False, True])
+    for versions, watch in product(MIXED_VERSIONS, [False, True])
 ]
 
 
@@ -200,12 +206,12 @@ def main():
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--jobs", type=int, help="default: one for each processor")
     parser.add_argument("--only", default="", help="a pattern for the setup and the story")
-    parser.add_argument("--release", action="store_true", help=f"judge the rules of {RELEASE}")
+    parser.add_argument("--release", action="store_true", help=f"judge the rules of {LAST_RELEASE}")
     options = parser.parse_args()
     setups = SETUPS + MIXED
     if options.release:
         setups = [
-            replace(it, versions=(RELEASE,) * 3) for it in SETUPS if KEEPALIVED not in str(it)
+            replace(it, versions=(LAST_RELEASE,) * 3) for it in SETUPS if KEEPALIVED not in str(it)
         ]
     endings = defaultdict(list)
     for setup in setups:

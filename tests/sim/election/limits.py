@@ -2,10 +2,10 @@
 
 from math import inf
 
-from sim.election.code import RELEASE
 from sim.election.faults import BRIEF, ORDERS, SPANNING_TREE
 from sim.election.network import ADVERT, FRAME, IN, OUT, SERVICE
 from sim.election.setups import KEEPALIVED
+from support.versions import BEFORE_ONE_ORDER
 
 from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT, LOWEST, OWNER, master_down_time
 from lvskeeper.core.vrrp.order import Proof
@@ -86,7 +86,7 @@ def limit_of(setup, story, own, violation):
         and own.recovery < inf
         and own.outage <= IP_TEST
         and any(_sends_no_ip(machine) for machine in own.site.machines if machine not in holders),
-        OLDER: setup.watch and RELEASE in setup.versions,
+        OLDER: setup.watch and BEFORE_ONE_ORDER in setup.versions,
     }
     return next((name for name in LIMITS if limits[name]), None)
 

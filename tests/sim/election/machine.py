@@ -2,11 +2,12 @@
 
 import contextvars
 
-from sim.election.code import RELEASE
-from sim.election.daemon import CurrentDaemon
+from sim.election.code import CURRENT
+from sim.election.daemon import ReconcilingDaemon
 from sim.election.network import LINKS, Port, address
-from sim.election.released_daemon import ReleasedDaemon
+from sim.election.older_daemon import OlderDaemon
 from sim.election.setups import KEEPALIVED, NAMES
+from support.versions import BEFORE_ONE_ORDER
 
 from lvskeeper.kernel.network.neighbour_claims import Claim
 
@@ -36,8 +37,9 @@ class Machine:
     def start(self):
         if self.daemon is None:
             self.on, context = True, contextvars.Context()
-            is_release = self.setup.versions[self.number - 1] == RELEASE
-            context.run(ReleasedDaemon if is_release else CurrentDaemon, self, context)
+            version = self.setup.versions[self.number - 1]
+            kind = OlderDaemon if version == BEFORE_ONE_ORDER else ReconcilingDaemon
+            context.run(kind, self, context, CURRENT if version == KEEPALIVED else version)
 
     def power_off(self):
         daemon, self.daemon = self.daemon, None

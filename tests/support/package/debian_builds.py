@@ -12,8 +12,6 @@ from support.package.clean_debian import clone_into
 from support.package.debian_box import Machine, host_release
 from support.paths import ROOT
 
-RELEASED: Final = "28ba09f5"
-"""The last release."""
 CACHE: Final = ROOT / ".cache/service"
 
 

@@ -1,17 +1,16 @@
-"""The router of the last release on a simulated machine: its parts, joined as its role does."""
+"""The router of a release without a reconciler: its parts, joined as its role does."""
 
 from pathlib import Path
 
-from sim.election.code import RELEASE
 from sim.election.daemon import Daemon
 
 
-class ReleasedDaemon(Daemon):
+class OlderDaemon(Daemon):
     watch = None
     """Its evidence has another form, so the judge does not read it."""
 
-    def __init__(self, machine, context):
-        super().__init__(machine, context, RELEASE)
+    def __init__(self, machine, context, version):
+        super().__init__(machine, context, version)
         code, spec = self.code, self.spec
         self.driver = driver = code.driver.VrrpDriver(machine.events.append, self, lambda: 0.0)
         self._claims = code.claims.ClaimListener(driver, lambda mac: mac == machine.mac)
