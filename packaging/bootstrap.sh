@@ -1,14 +1,14 @@
 #!/bin/bash
 # Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (demo), `make quick`
 # (quick), `make test` (test), `make integration` (integration), `make kernels` (servers) or
-# `make package-test` (package): missing Debian packages, a kernel for the VM, and the virtual
+# `make release` (release): missing Debian packages, a kernel for the VM, and the virtual
 # environment in .venv.
 # Quick where nothing is missing.
 # It changes nothing on the machine but packages. No service is started or left enabled, and no
 # kernel is installed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-purpose=${1:?build, demo, quick, test, integration, servers or package}
+purpose=${1:?build, demo, quick, test, integration, servers or release}
 PATH=$PATH:/usr/sbin:/sbin
 
 say() { echo "bootstrap: $*"; }
@@ -30,7 +30,9 @@ wanted_packages() {
     case $purpose in
         demo) purposes+=" all" ;;
         quick | test) purposes+=" all test" ;;
-        integration | package | servers) purposes+=" all test integration integration-host $purpose" ;;
+        integration | servers | release) purposes+=" all test integration integration-host routers" ;;&
+        servers | release) purposes+=" servers" ;;&
+        release) purposes+=" package" ;;
     esac
     if needs_vm; then
         purposes+=" $(. /etc/os-release && printf 'vm-%s ' "$(dpkg --print-architecture)" "$ID" ${ID_LIKE:-})"
@@ -99,9 +101,9 @@ other_system() {
     [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
     case $purpose in
         quick | test) tools+=(haproxy nginx openssl snmpd snmpget) ;;
-        integration | package | servers) tools+=(haproxy nginx keepalived tshark vrrpd bird) ;;
+        integration | servers | release) tools+=(haproxy nginx keepalived tshark vrrpd bird) ;;
     esac
-    [ "$purpose" = package ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)
+    [ "$purpose" = release ] && tools+=(buildah debootstrap dpkg-deb rpmbuild rpmlint)
     needs_vm && tools+=("qemu-system-$(uname -m)" busybox)
     PATH=$PATH:/usr/lib/frr:/usr/libexec/frr
     for tool in "${tools[@]}"; do

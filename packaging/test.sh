@@ -2,7 +2,7 @@
 # Runs the layers of a target at once, and reports each. tests/tiers.py gives each test its target.
 #   test.sh              lint, the host's steady tests, and the README's claims in a VM
 #   test.sh integration  the host's other tests, and all others that need ip_vs in two VMs
-#   test.sh kernels      for a night: the host's long tests, and then all that need ip_vs on the oldest
+#   test.sh kernels      for a night: all tests that need ip_vs on the oldest
 #                        and on the newest kernel, one after the other, with two processors and the real clock
 # A layer or a test that cannot run is reported with its reason. With CI=true that is a failure,
 # unless a test lacks something that no package brings.
@@ -19,7 +19,7 @@ options=(-p no:cacheprovider --durations 20 --durations-min 5)
 pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")
 host_lanes=6
 # What no package brings: features of the kernel or the processor, a newer version, the public files
-excused='kernel|needs [A-Za-z]+ [0-9]|x86.64|/dev/net/tun|/shared/'
+excused=packaging/excused_skips.txt
 # The VMs get the files in turn. These take four fifths of the time, so they come first, in even pairs.
 slowest=(
     tests/lab/demo/test_own_kernel.py
@@ -35,10 +35,7 @@ work=$(mktemp -d)
 
 clean_up() {
     rm -rf "$work"
-    # Under sudo, root has written caches into the user's checkout
-    if [ "$(stat -c %u .)" = "${SUDO_UID:-}" ]; then
-        find . -xdev -uid 0 -execdir chown --no-dereference "$SUDO_UID:$SUDO_GID" {} +
-    fi
+    packaging/restore-owner.sh
 }
 
 trap clean_up EXIT
@@ -146,8 +143,6 @@ long_layers() {
     local kernel=() where newest
     packaging/kernel.sh 2>&1 | tee "$work/kernel"
     pytest+=(--hypothesis-profile=night)
-    start long "this machine" "${pytest[@]}" -m "long and not ipvs"
-    finish
     ipvs_files ipvs ipvs
     if [[ $("$python" -m lvskeeper.lab where 2>&1) != "this kernel"* ]] || [ -n "$(no_root)" ]; then
         kernel=(--kernel "${LVSKEEPER_KERNEL:-oldest}")
@@ -175,18 +170,18 @@ case $target in
         # The VM cannot share its work between processors, so it would end last
         renice -n -10 $$ >/dev/null 2>&1
         vm_layers 1 "not integration" claim python all test
-        rest='`make integration`, the long tests (`make kernels`) and the packages (`make package-test`)'
+        rest='`make integration` and `make release`'
         ;;
     integration)
         host_layer integration --repeat-after-stall
         no_root=$(no_root)
         [ -z "$no_root" ] || skip root "$no_root: its tests are among the skipped ones of layer host"
         vm_layers 2 integration ipvs
-        rest='`make test`, the long tests (`make kernels`) and the packages (`make package-test`)'
+        rest='`make test` and `make release`'
         ;;
     kernels)
         long_layers
-        rest='the short tests of the host (`make test`, `make integration`) and the packages (`make package-test`)'
+        rest='the tests that need no ip_vs'
         ;;
     *) echo "test.sh: no target $target; use integration, kernels, or none" >&2 && exit 2 ;;
 esac
@@ -207,9 +202,9 @@ if [ "${CI:-}" = true ] && [ "$skipped" != 0 ]; then
     echo "With CI=true, a skipped layer is a failure."
     exit 1
 fi
-if [ "${CI:-}" = true ] && [ "$target" != kernels ] && grep -qvE "$excused" "$work/skipped"; then
+if [ "${CI:-}" = true ] && [ "$target" != kernels ] && grep -qvEf $excused "$work/skipped"; then
     echo "With CI=true, these are failures. Does packaging/apt.txt lack a package?"
-    grep -vE "$excused" "$work/skipped"
+    grep -vEf $excused "$work/skipped"
     exit 1
 fi
 [ "$failed" = 0 ]

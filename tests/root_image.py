@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from support.paths import ROOT
+from support.paths import PUBLIC_FILES, ROOT
 
 from lvskeeper.lab.vm.kernels import find_kernel_image, modules_folder
 
@@ -74,7 +74,7 @@ def files(purposes: Sequence[str]) -> list[str]:
     trees = (sysconfig.get_path("stdlib"), modules_folder(find_kernel_image()), *GENERATED_TREES)
     # Without its cache, Hypothesis parses all of lvskeeper, which takes minutes in emulation
     checkout = [one for one in ROOT.iterdir() if one.name[0] != "." or one.name == ".hypothesis"]
-    for top in (*trees, *checkout, sys.prefix):
+    for top in (*trees, *checkout, sys.prefix, PUBLIC_FILES):
         listed += _tree(str(top))
     found = {_without_links(one) for one in listed if one.startswith("/") and os.path.lexists(one)}
     return sorted(one for one in found if not UNUSED.search(one))

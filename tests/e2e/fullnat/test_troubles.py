@@ -27,6 +27,7 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.ipvs,
     pytest.mark.long,
+    pytest.mark.first_namespaces,  # only there can nf_conntrack_max be written
     pytest.mark.timeout(300),
 ]
 

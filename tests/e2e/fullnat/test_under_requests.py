@@ -341,7 +341,7 @@ def test_plan_names_the_changes_and_their_impact(site: Site, tmp_path: Path) -> 
     assert planned(done.stdout) == [
         f"set weight 1 -> 5 of {rs1} in tcp {VIPS4[0]}:80  [in place]",
         f"delete destination {rs3} of tcp {VIPS4[0]}:80  [affects connections]",
-        "2 changes: 1 in place, 1 affects connections",
+        "2 changes; 1 affects connections",
     ]
 
 

@@ -13,6 +13,7 @@ from support.vrrp.lan import HAS_KEEPALIVED, Keepalived
 from support.waiting import wait_until
 
 from lvskeeper.errors import ExitStatus
+from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.observe.page.overview import directors
 from lvskeeper.observe.status.problem_list import list_problems
 
@@ -144,6 +145,8 @@ def test_the_peer_must_serve_the_same_virtual_servers(tmp_path, monkeypatch):
 
 
 @pytest.mark.long
+@pytest.mark.ipvs  # for the VM's clock
+@pytest.mark.skipif(not inside_vm(), reason="it judges durations: only in a VM")
 @pytest.mark.parametrize(
     "shape",
     [
@@ -188,6 +191,8 @@ def test_a_director_that_is_handed_over_replaces_a_peer_with_a_silent_link(tmp_p
 
 
 @pytest.mark.long
+@pytest.mark.ipvs  # for the VM's clock
+@pytest.mark.skipif(not inside_vm(), reason="it judges durations: only in a VM")
 @pytest.mark.skipif(not HAS_KEEPALIVED, reason="keepalived is not installed")
 def test_keepalived_gets_the_addresses_by_force_also_after_its_restart(tmp_path):
     with two_networks(tmp_path, Shape(joined=False), interval=0.005) as (site, first, second):

@@ -48,7 +48,7 @@ START: Final = 240.0
 def missing() -> str:
     """Return why these directors cannot run here, or nothing."""
     if not KERNEL:
-        return f"needs {VARIABLE}: the path of a bzImage of Linux 2.6.32 with the FULLNAT patch v3"
+        return f"needs a kernel in {VARIABLE}: a bzImage of Linux 2.6.32 with the FULLNAT patch v3"
     if not Path(KERNEL).is_file():
         return f"needs the FULLNAT kernel: {VARIABLE} names {KERNEL}, which is no file"
     for program in (QEMU, "micromamba"):

@@ -1,7 +1,7 @@
 """Runs targets of make as a newcomer does: in a clean Debian, from a clone of the current commit.
 
-``python3 -m releases trixie test`` runs one target in one release, as root. Without a release it
-takes each, and without a target it runs all. Nothing of this machine but its kernel gets in.
+``python3 -m clean_systems trixie test`` runs one target in one release, as root. Without a release
+it takes each, and without a target it runs all. Nothing of this machine but its kernel gets in.
 """
 
 import shutil
@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from support.package.clean_debian import CLONE, bootstrap, clone_into, enter
-from support.paths import ROOT
+from support.paths import PUBLIC_FILES, ROOT
 
 RELEASES: Final = ("bookworm", "trixie")
 IN_A_VM: Final = ".venv/bin/python -m lvskeeper.lab run --memory 8000 -- env PYTHONPATH=tests"
@@ -21,7 +21,7 @@ COMMANDS: Final = {
     "demo": "make demo",
     "test": "make test",
     "integration": "make integration",
-    "package-test": "make package-test",
+    "packages": "make release PART=packages,upgrades,installed",
     "bench": "make bench",
     # Most users have a kernel with ip_vs. After its installations, `make test` does the same there
     # as here, and would take hours in emulation.
@@ -29,8 +29,7 @@ COMMANDS: Final = {
     " make demo ready-test",
 }
 OF_THE_README: Final = ("demo", "test")
-PUBLIC_FILES: Final = ROOT.parent / "shared/cases"
-"""Some tests read these if they exist. The README's commands run without them."""
+"""They run without the public files."""
 
 
 def run(release: str, targets: Sequence[str]) -> Iterator[tuple[bool, str]]:
@@ -56,7 +55,7 @@ def main() -> int:
     words = set(sys.argv[1:])
     if unknown := words.difference(RELEASES, COMMANDS):
         known = ", ".join((*RELEASES, *COMMANDS))
-        print(f"releases: {', '.join(sorted(unknown))}: use {known}", file=sys.stderr)
+        print(f"clean_systems: {', '.join(sorted(unknown))}: use {known}", file=sys.stderr)
         return 2
     releases = [release for release in RELEASES if release in words] or RELEASES
     targets = [target for target in COMMANDS if target in words] or list(COMMANDS)
