@@ -30,6 +30,8 @@ START_TIMEOUT: Final = 60.0
 BACKLOG: Final = 1024
 MAX_DATAGRAM_SIZE: Final = 65507
 CHUNK: Final = b"400\r\n" + b"." * 1023 + b"\n\r\n"
+BURST: Final = 4
+"""Chunks of one write."""
 
 
 def plain(address: str) -> str:
@@ -93,8 +95,10 @@ def _page(writer: asyncio.StreamWriter, status: int, body: bytes) -> None:
 
 async def _stream(writer: asyncio.StreamWriter, count: int, pause: float) -> None:
     writer.write(b"HTTP/1.1 200 Laboratory\r\nTransfer-Encoding: chunked\r\n\r\n")
-    for _ in range(count):
-        writer.write(CHUNK)
+    # Without a pause, write several at once, so that packets have their full size.
+    step = 1 if pause else BURST
+    for sent in range(0, count, step):
+        writer.write(CHUNK * min(step, count - sent))
         await writer.drain()
         await asyncio.sleep(pause)
     writer.write(b"0\r\n\r\n")

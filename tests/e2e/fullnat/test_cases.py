@@ -15,6 +15,7 @@ from typing import Final
 import pytest
 from support.traffic.single_requests import ask, ask_udp, family_of, fetch, icmp_witness
 
+from lvskeeper.core.fullnat.ruleset import MAPS
 from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
@@ -54,7 +55,7 @@ PROGRESS_LIMIT: Final = 90.0
 """Seconds; a connection that stalled goes on with TCP's next retransmission."""
 SMALL_MTU: Final = 1300
 CHUNKS: Final = 40
-"""Of 1 KiB each; that many make packets of full size at times."""
+"""Of 1 KiB each."""
 BIG: Final = 8000
 """Bytes that need many packets of the usual size."""
 UNREACHABLE4: Final = 3
@@ -333,9 +334,10 @@ def test_direct_routing_beside_it_is_left_alone(site: Site) -> None:
 def test_tunnels_beside_it_are_left_alone(site: Site) -> None:
     page = ask(site.lab.client, VIPS4[3], TUNNEL)
     assert (page.server, page.peer) == ("direct", CLIENT4)
-    table = site.lab.director.run(["nft", "list", "table", "inet", "lvskeeper"]).stdout
-    assert VIPS4[0] in table
-    assert VIPS4[3] not in table
+    listing = ";".join(f"list map inet lvskeeper {name}" for name in MAPS)
+    maps = site.lab.director.run(["nft", listing]).stdout
+    assert VIPS4[0] in maps
+    assert VIPS4[3] not in maps
 
 
 def test_a_drained_and_a_removed_server_keep_their_connections(site: Site) -> None:

@@ -477,6 +477,7 @@ def test_it_leaves_nothing_behind_when_it_is_killed(site: Site) -> None:
     ("access", "reason"),
     [(Access(deny=("own",)), "`deny` lists this"), (Access(allow=("other",)), "`allow` does not")],
 )
+@pytest.mark.parametrize("site", ["stand-in"], indirect=True)  # a daemon would remove the table
 def test_an_access_rule(site: Site, access: Access, reason: str, silent: bool) -> None:
     key = ServiceKey(Family.INET, Protocol.TCP, parse_address(FULLNAT), IDLE)
     lists = {
@@ -489,3 +490,22 @@ def test_an_access_rule(site: Site, access: Access, reason: str, silent: bool) -
         assert reason in site.query(FULLNAT, IDLE).text
     finally:
         site.director.run(["nft", "-f", "-"], input_text=removal(TABLE))
+
+
+@with_ipvs
+@pytest.mark.parametrize("action", ["reject", "drop"])
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [(f"deny {CLIENT4}", "`deny` lists this"), ("allow 192.0.2.99", "`allow` does not")],
+)
+def test_an_access_rule_of_the_file(site, line, reason, action):
+    def reload(text):
+        site.daemon.file.write_text(text)
+        site.daemon.wait_for("reload_applied", since=site.daemon.reload())
+
+    head = f"virtual_server {FULLNAT} {IDLE} {{\n"
+    reload(configuration().replace(head, f"{head}{line}\nclient_refusal {action}\n"))
+    try:
+        assert reason in site.query(FULLNAT, IDLE).text
+    finally:
+        reload(configuration())
