@@ -1,6 +1,6 @@
 """Scripts find under the name keepalived what they find under keepalived.
 
-LVSKEEPER_COMMANDS sets the number of commands; `make commands` runs 500.
+LVSKEEPER_COMMANDS sets the number of commands; `make release` runs 500.
 """
 
 import json

@@ -1,4 +1,4 @@
-"""A few faults of `make chaos`."""
+"""A few faults of `python -m chaos`."""
 
 import itertools
 import socket

@@ -1,4 +1,4 @@
-"""What the fuzzer begins with, and found: there is an answer to each, and soon (``make fuzz``)."""
+"""What the fuzzer begins with, and found: there is an answer to each, and soon."""
 
 import time
 

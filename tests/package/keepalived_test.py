@@ -1,4 +1,4 @@
-"""A keepalived pair is switched to lvskeeper and back by apt alone. ``make package-test``."""
+"""A keepalived pair is switched to lvskeeper and back by apt alone."""
 
 import contextlib
 import platform

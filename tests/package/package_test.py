@@ -1,4 +1,4 @@
-"""The package in a clean Debian: installed, booted, upgraded, removed. ``make package-test``.
+"""The package in a clean Debian: installed, booted, upgraded, removed.
 
 It needs root, debootstrap, the network for Debian's packages, and some minutes. The kernel is the
 host's, and may be without ip_vs: what is served is VRRP.

@@ -1,4 +1,4 @@
-"""The manual's pair on two clean machines, with its own commands. ``make package-test``."""
+"""The manual's pair on two clean machines, with its own commands."""
 
 import contextlib
 import json

@@ -1,4 +1,4 @@
-"""The installed service on Debian's own kernel serves real clients. ``make package-test``.
+"""The installed service on Debian's own kernel serves real clients.
 
 Each test boots a clean Debian in qemu, in which apt has installed the package. It needs root, and
 the network for Debian's packages. ``LVSKEEPER_RELEASE=trixie`` chooses another release, and

@@ -1,4 +1,4 @@
-"""What the rare `make package-test` needs from the README and conf/, checked in each run."""
+"""What the package tests need from the README and conf/, checked in each run."""
 
 import importlib
 import re

@@ -1,4 +1,4 @@
-"""What apt does to a running daemon, in a clean Debian under systemd. ``make package-test``.
+"""What apt does to a running daemon, in a clean Debian under systemd.
 
 The kernel is the host's, so the daemons serve VRRP; keepalived_test.py has real clients.
 """

@@ -73,7 +73,7 @@ PARTS = (
     Part("operation", "reloads, status, metrics, trace, the manual, the laboratory", (
         Files("reload", "e2e/reload/*"),
         Files("operation", "e2e/observe/* e2e/manual/* e2e/processes/*"),
-        Files("laboratory", "lab/*", load=Load.ONE_PROCESSOR),
+        Files("laboratory", "lab/* release/*", load=Load.ONE_PROCESSOR),
     )),
     Part("keepalived", "the drop-in, scripts, what must equal keepalived", (
         Program("twins", "LVSKEEPER_TWINS=500 pytest tests/twins/test_random_files.py"),

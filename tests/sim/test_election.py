@@ -18,7 +18,7 @@ from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.replay import differences, replay
 
 STORIES = 3
-"""For each setup; `make elections` plays many more."""
+"""For each setup; `make release` plays many more."""
 
 
 def unexplained(setup, story):

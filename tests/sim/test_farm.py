@@ -16,7 +16,7 @@ from support.versions import BEFORE_ONE_ORDER, unpack
 from lvskeeper.core.redispatch.budget import RESERVE
 
 SEEDS = 4
-"""`make stories` plays many more."""
+"""`make release` plays many more."""
 DEATH = Story(1, (Fault(0, "refuses", 10.5, 30),), rate=20, seconds=30)
 
 

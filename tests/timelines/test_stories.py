@@ -1,4 +1,4 @@
-"""Scripts run when they run under keepalived. ``make timelines`` plays more and longer stories."""
+"""Scripts run when they run under keepalived. ``make release`` plays more and longer stories."""
 
 from concurrent.futures import ThreadPoolExecutor
 

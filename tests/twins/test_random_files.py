@@ -1,6 +1,6 @@
 """Two keepalived, two lvskeeper and one of each agree on who has the addresses, whatever fails.
 
-LVSKEEPER_TWINS sets the number of random files; ``make twins`` runs 500.
+LVSKEEPER_TWINS sets the number of random files; ``make release`` runs 500.
 """
 
 import os

@@ -1,0 +1,44 @@
+"""The parts cover all long tests, and contributors can look them up."""
+
+import re
+import subprocess
+
+from release.collection import PACKAGE_TESTS
+from release.parts import PARTS, Files, Load, files_of
+from release.results import Result, minutes_of
+from release.runner import may_start
+from support.paths import ROOT, TESTS
+
+
+def test_each_file_with_long_tests_has_an_entry_and_each_entry_a_file():
+    long = re.compile(r"mark\.long\b")
+    files = [file for file in TESTS.rglob("test_*.py") if long.search(file.read_text())]
+    files += (TESTS / "package").glob(f"*{PACKAGE_TESTS}")
+    names = {str(file.relative_to(ROOT)) for file in files}
+    names.discard("tests/test_tiers.py")  # it only quotes the mark
+    assert [name for name in names if files_of(name) is None] == []
+    entries = {entry for part in PARTS for entry in part.work if isinstance(entry, Files)}
+    assert entries - set(map(files_of, names)) == set()
+
+
+def test_the_help_and_the_guide_begin_with_four_targets_and_have_each_part():
+    shown = subprocess.check_output(["make", "--silent", "-C", ROOT, "help"], text=True)
+    guide = (ROOT / "CONTRIBUTING.md").read_text()
+    for text, target, row in (
+        (shown, r"(?m)^make (\w+)", r"(?m)^  PART=(\w+) +(.*)"),
+        (guide, r"\| `make (\w+)` \|", r"(?m)^\| `(\w+)` \| (.*?) \|"),
+    ):
+        assert re.findall(target, text)[:4] == ["quick", "test", "integration", "release"]
+        assert re.findall(row, text) == [(part.name, part.change) for part in PARTS]
+
+
+def test_the_time_of_a_part_has_no_overlaps_and_no_pauses():
+    spans = (0, 120), (30, 60), (60, 180), (6000, 6060)
+    assert minutes_of([Result(1, 0, [], [], *span) for span in spans]) == 4
+
+
+def test_nothing_runs_beside_a_job_that_needs_the_machine():
+    assert may_start(Load.MACHINE, [])
+    assert may_start(Load.WAITS, [Load.ONE_PROCESSOR])
+    assert not may_start(Load.MACHINE, [Load.WAITS])
+    assert not may_start(Load.WAITS, [Load.MACHINE])
