@@ -71,6 +71,10 @@ class Fault(NamedTuple):
     """The servers that `status` may call down."""
     shows: str = ""
     """What `status` must report."""
+    drops_adverts: bool = False
+    """Whether frames pass and adverts do not, so that plain VRRP would make the backup master."""
+    lacks_evidence: bool = False
+    """Whether a master cannot test that it passes IP packets, so that plain VRRP decides."""
 
 
 FAULTS = {}
@@ -255,7 +259,7 @@ def no_descriptors(_site, director):
         yield
 
 
-@fault("daemon", lasts=CHECKS, unsyncs=True)
+@fault("daemon", lasts=CHECKS, unsyncs=True, lacks_evidence=True)
 def no_descriptors_router(_site, director):
     with _without_descriptors(director.process("router")):
         yield
@@ -378,7 +382,9 @@ def one_way(direction, site, director):
     site.switch.run(["nft", "delete table bridge fault"])
 
 
-@fault("way rules", at=(BACKUP,), lasts=2 * TAKE_OVER, shows="receives no adverts")
+@fault(
+    "way rules", at=(BACKUP,), lasts=2 * TAKE_OVER, shows="receives no adverts", drops_adverts=True
+)
 def adverts_filtered(_site, director):
     chain = "type filter hook input priority 0; meta l4proto 112 drop;"
     director.host.run(["nft", f"table inet fault {{ chain in {{ {chain} }}; }}"])
@@ -386,7 +392,14 @@ def adverts_filtered(_site, director):
     director.host.run(["nft", "delete table inet fault"])
 
 
-@fault("way rules checks sync", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts")
+@fault(
+    "way rules checks sync",
+    outage=TAKE_OVER + 1,
+    lasts=CHECKS,
+    downs=SERVERS,
+    shows="adverts",
+    drops_adverts=True,
+)
 def firewall_closed(_site, director):
     """A failed ruleset drops all IP packets; frames still pass."""
     chains = (
@@ -398,7 +411,9 @@ def firewall_closed(_site, director):
     director.host.run(["nft", "delete table inet fault"])
 
 
-@fault("way", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts")
+@fault(
+    "way", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts", drops_adverts=True
+)
 def switch_drops_ip(site, director):
     rules = "".join(f"{way}ifname front{director.number} {ONLY_IP} drop; " for way in "io")
     chain = f"type filter hook forward priority 0; {rules}"

@@ -37,3 +37,9 @@ def test_a_pair_with_all_features_outlives_faults(tmp_path):
 def test_a_director_takes_over_while_its_ipvs_process_starts(tmp_path):
     with Site(tmp_path).running() as site:
         Trials(site).run("kill_director@backup+silent_back@master")
+
+
+@pytest.mark.long
+def test_the_pair_recovers_from_two_masters_that_plain_vrrp_has_too(tmp_path):
+    with Site(tmp_path).running() as site:
+        Trials(site).run("firewall_closed@backup+no_descriptors_router@master")
