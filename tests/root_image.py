@@ -24,7 +24,7 @@ GENERATED: Final = (
     "/bin", "/lib", "/lib64", "/sbin", "/etc/group", "/etc/ld.so.cache", "/etc/nsswitch.conf",
     "/etc/passwd", "/etc/hosts", "/etc/localtime", "/var/run", "/var/lock",
 )  # fmt: skip
-GENERATED_TREES: Final = ("/etc/alternatives", "/usr/lib/ssl")
+GENERATED_TREES: Final = ("/etc/alternatives", "/etc/pam.d", "/usr/lib/ssl")
 """Files, and folders with files, that no package owns."""
 UNUSED: Final = re.compile(
     r"^/usr/share/(doc|man|info|locale|perl)|^/usr/lib/[^/]+/(perl(?!-base)|gconv)"
