@@ -42,7 +42,7 @@ class Kind(NamedTuple):
     goal: float = 1.0
     """In relation to keepalived, which has no such keyword."""
     limit: float = 1.15
-    """In relation to the release, which has none either."""
+    """In relation to the release, also without the keyword."""
 
     def __str__(self) -> str:
         return f"{self.check} with {self.keyword}" if self.keyword else self.check

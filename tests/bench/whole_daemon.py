@@ -34,7 +34,9 @@ from lvskeeper.lab.netns import Namespace
 OWN: Final = "lvskeeper"
 KEEPALIVED: Final = "keepalived"
 HAPROXY: Final = "HAProxy"
-ON_ONE_PROCESSOR: Final = ("taskset", "--cpu-list", str(max(os.sched_getaffinity(0))))
+*_OTHERS, _LAST = map(str, sorted(os.sched_getaffinity(0)))
+ON_ONE_PROCESSOR: Final = ("taskset", "--cpu-list", _LAST)
+ON_OTHER_PROCESSORS: Final = ("taskset", "--cpu-list", ",".join(_OTHERS) or _LAST)
 PER_SERVICE: Final = 20
 PORTS: Final = {"TCP_CHECK": 8080, "HTTP_GET": 8080, "SSL_GET": 8443}
 NEVER: Final = 36_000
@@ -268,7 +270,9 @@ def _start_servers(host: Namespace, folder: Path) -> None:
     )  # fmt: skip
     (folder / "nginx.conf").write_text(NGINX.format(folder))
     # Real servers are other machines: what our load takes from them would be no false failure.
-    host.popen(["chrt", "-r", "20", "nginx", "-e", os.devnull, "-c", str(folder / "nginx.conf")])
+    # With that priority, their TLS handshakes would take a third of the daemons' processor.
+    nginx = ["nginx", "-e", os.devnull, "-c", str(folder / "nginx.conf")]
+    host.popen([*ON_OTHER_PROCESSORS, "chrt", "-r", "20", *nginx])
     wait_until((folder / "pid").exists, LIMIT, pause=0.05)
 
 
