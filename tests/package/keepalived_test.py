@@ -200,8 +200,8 @@ def test_the_manual_upgrades_a_released_pair_that_then_reboots_under_traffic(pac
                     before = len(outcomes)
                     step(machine)
                     network.wait(lambda: sum(map(is_master, machines)) == 1, "not one master")
-                    status = machine.run("lvskeeper status")
-                    assert status.startswith(f"lvskeeper {version} "), status
+                    status = machine.run("lvskeeper status -o wide")
+                    assert f"lvskeeper {version}, pid " in status, status
                     enough = len(outcomes) + 10
                     network.wait(lambda count=enough: len(outcomes) > count, "no clients")
                     errors = [one for one in outcomes[before:] if isinstance(one, OSError)]
