@@ -95,7 +95,7 @@ class Trials:
             struck = time.monotonic()
             self._watch_status(placed, until=struck + lasts + WATCHED)
         deadline = min(struck + outage, time.monotonic() + REPAIR) if outage else self.began
-        if two_masters:  # the one that stays may have taken all servers out
+        if two_masters:  # the remaining master may have taken all servers out
             deadline = time.monotonic() + REPAIR + CHECKS
         self._wait_for_calm()
         self._wait_until_none(self._differences)
