@@ -10,7 +10,10 @@ from typing import NamedTuple
 from release.collection import PACKAGE_TESTS, LongTest
 from release.parts import Files, Load, Part, Program
 
-PYTEST = ("pytest", "-p", "no:cacheprovider", "-v", "--color", "no", "--durations", "10")
+PYTEST = (
+    "pytest", "-p", "no:cacheprovider", "-p", "release.early_failures", "-v", "--color", "no",
+    "--durations", "10",
+)  # fmt: skip
 IN_LANES = ("lvskeeper.lab.warm_server", *PYTEST, "--lanes", "1")
 VM_PACKAGES = ("python", "all", "test", "integration", "routers", "servers")
 """Their purposes in packaging/apt.txt."""

@@ -43,7 +43,7 @@ class Process:
         if tests := re.findall(r"(?m)^(.*)\[ *(\d+%)\]$", output):
             failed = sum(line.rstrip().endswith(("FAILED", "ERROR")) for line, _ in tests)
             return tests[-1][1] + f", {failed} FAILED" * bool(failed)
-        return "".join(output.strip().splitlines()[-1:])[:80]
+        return "".join(output.strip().splitlines()[-1:])[:80] or "running"
 
     def signal(self, number: int) -> None:
         with contextlib.suppress(ProcessLookupError):
