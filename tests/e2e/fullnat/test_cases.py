@@ -334,8 +334,8 @@ def test_direct_routing_beside_it_is_left_alone(site: Site) -> None:
 def test_tunnels_beside_it_are_left_alone(site: Site) -> None:
     page = ask(site.lab.client, VIPS4[3], TUNNEL)
     assert (page.server, page.peer) == ("direct", CLIENT4)
-    listing = ";".join(f"list map inet lvskeeper {name}" for name in MAPS)
-    maps = site.lab.director.run(["nft", listing]).stdout
+    listings = (["nft", "list", "map", "inet", "lvskeeper", name] for name in MAPS)
+    maps = "".join(site.lab.director.run(listing).stdout for listing in listings)
     assert VIPS4[0] in maps
     assert VIPS4[3] not in maps
 
