@@ -7,7 +7,7 @@ So it also moves the clients of a server that its checks have taken down.
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable
 from operator import itemgetter
 from typing import Final, final
 
@@ -98,6 +98,9 @@ class Redispatcher:
             await self._flush()  # first, because the reading may take long
             waiting = await self._clients.read_all(self._index.watched.paths)
             stranded = self._stranded(waiting)
+        # Choose them now. If a probe fails during the next steps, its clients are not moved yet,
+        # and would use their one answer in half a second for the same server.
+        waking = [*self._to_wake(waiting, stranded)] if self._index.watched.cookies else []
         if news or stranded:
             # The kernel must have the weights, or it could choose the same server again.
             await self._flush()
@@ -113,8 +116,7 @@ class Redispatcher:
         if moving:
             await self._clients.move(self._services(moving))
             self._count(moving.values())
-        if self._index.watched.cookies:
-            await self._clients.wake(self._services(self._to_wake(waiting)))
+        await self._clients.wake(self._services(waking))
 
     def _services(self, handshakes: Iterable[Handshake]) -> Services:
         return {
@@ -134,13 +136,13 @@ class Redispatcher:
                 stranded[handshake] = member
         return stranded
 
-    def _to_wake(self, waiting: Waiting) -> Iterable[Handshake]:
+    def _to_wake(self, waiting: Waiting, stranded: Container[Handshake]) -> Iterable[Handshake]:
         """Yield the clients of SYN cookies, once a probe has decided where a new SYN goes."""
         now, suspects = time.monotonic(), self._probing.suspects
         for handshake, sent in waiting.items():
             if handshake.path.method is Method.COOKIE and (members := self._index.of(handshake)):
                 decided = suspects.is_decided(members[0].target, sent, now)
-                if decided or self._clients.was_moved(handshake, sent):
+                if decided or handshake in stranded or self._clients.was_moved(handshake, sent):
                     yield handshake
 
     def _count(self, members: Iterable[PoolMember]) -> None:
