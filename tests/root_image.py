@@ -22,7 +22,7 @@ from lvskeeper.lab.vm.kernels import find_kernel_image, modules_folder
 PURPOSES: Final = ("python", "all", "test", "integration")
 GENERATED: Final = (
     "/bin", "/lib", "/lib64", "/sbin", "/etc/group", "/etc/ld.so.cache", "/etc/nsswitch.conf",
-    "/etc/passwd", "/etc/hosts", "/etc/localtime", "/var/run", "/var/lock",
+    "/etc/passwd", "/etc/hosts", "/etc/localtime", "/var/run", "/var/lock", "/mnt",
 )  # fmt: skip
 GENERATED_TREES: Final = ("/etc/alternatives", "/etc/pam.d", "/usr/lib/ssl")
 """Files, and folders with files, that no package owns."""

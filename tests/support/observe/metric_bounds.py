@@ -249,6 +249,11 @@ def _of_peer(judge: Judge, alone: Judge | None = None) -> Judge:
     return by_state(master, judge, alone or judge)
 
 
+def _problems(it: Director, samples: Samples) -> bool:
+    no_copies = {"cost": "risk", "kind": "sync_cuts", "subject": ""}
+    return list(samples) == ([(no_copies, 1)] if it.alone else [])
+
+
 SANE: Mapping[str, Judge] = {
     "lvskeeper_info": _info,
     "lvskeeper_host_info": each(1, 1),
@@ -259,7 +264,7 @@ SANE: Mapping[str, Judge] = {
     # These tests never reload.
     "lvskeeper_last_reload_successful": each(0, 0),
     "lvskeeper_last_reload_age_seconds": each(0, 0),
-    "lvskeeper_problems": each(0, 0),
+    "lvskeeper_problems": _problems,
     "lvskeeper_web_refused_total": each(1, 0),
     "lvskeeper_vrrp_resource_started": each(0, 0),
     "lvskeeper_vrrp_resource_failures": each(0, 0),
