@@ -5,6 +5,7 @@ import json
 import os
 import re
 import subprocess
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
@@ -35,7 +36,10 @@ def read_output(output: str, status: int, began: float, ended: float) -> Result:
     if status and not failures:
         failures.append(f"exit status {status}: {''.join(output.strip().splitlines()[-1:])}")
     notes = re.findall(r"(?m)^REPEATED .*", output)
+    skips = Counter()
     for count, reason in re.findall(r"(?m)^SKIPPED \[(\d+)\] \S+ (.*)", output):
+        skips[reason] += int(count)
+    for reason, count in skips.items():
         if EXCUSED.search(reason):
             notes.append(f"skipped {count}: {reason}")
         else:
