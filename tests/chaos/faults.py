@@ -382,9 +382,7 @@ def one_way(direction, site, director):
     site.switch.run(["nft", "delete table bridge fault"])
 
 
-@fault(
-    "way rules", at=(BACKUP,), lasts=2 * TAKE_OVER, shows="receives no adverts", drops_adverts=True
-)
+@fault("way rules", at=(BACKUP,), lasts=2 * TAKE_OVER, shows="receives no adverts")
 def adverts_filtered(_site, director):
     chain = "type filter hook input priority 0; meta l4proto 112 drop;"
     director.host.run(["nft", f"table inet fault {{ chain in {{ {chain} }}; }}"])
@@ -411,9 +409,7 @@ def firewall_closed(_site, director):
     director.host.run(["nft", "delete table inet fault"])
 
 
-@fault(
-    "way", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts", drops_adverts=True
-)
+@fault("way", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts")
 def switch_drops_ip(site, director):
     rules = "".join(f"{way}ifname front{director.number} {ONLY_IP} drop; " for way in "io")
     chain = f"type filter hook forward priority 0; {rules}"

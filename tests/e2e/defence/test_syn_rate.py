@@ -35,8 +35,6 @@ AT_ONCE = 100
 """With more, the queues of an emulated machine lose packets and prolong each retransmission."""
 WAIT_TIMEOUT = 15.0
 """Seconds after its handshake after which a connection hangs."""
-RETRIES_TIMEOUT = 40.0
-"""The same if none may hang: TCP repeats a lost SYN-ACK for 31 s, and a few need over 15."""
 CALM, LOW = 100_000, 5
 TCP_REPAIR = 19
 
@@ -145,7 +143,7 @@ def describe(lab: Laboratory, client: socket.socket, what: str) -> None:
     print(f"port {port}: {what}", *found, sep="\n", flush=True)  # noqa: T201 - for the report
 
 
-def count_hanging(failed: Callable[[socket.socket, str], None], timeout: float) -> Counter[Service]:
+def count_hanging(failed: Callable[[socket.socket, str], None]) -> Counter[Service]:
     """Make the connections of all services; return those without an answer."""
     waiting = itertools.chain.from_iterable(itertools.repeat(SERVICES, CONNECTIONS))
     hanging: Counter[Service] = Counter()
@@ -158,14 +156,14 @@ def count_hanging(failed: Callable[[socket.socket, str], None], timeout: float) 
                 )
                 client.connect_ex((service.vip, service.port))
                 poll.register(client, select.EPOLLOUT)
-                open_now[client.fileno()] = client, service, time.monotonic() + 4 * timeout
+                open_now[client.fileno()] = client, service, time.monotonic() + 4 * WAIT_TIMEOUT
             if not open_now:
                 return hanging
             for number, events in poll.poll(0.5):
                 client, service, _ = open_now[number]
                 if events == select.EPOLLOUT:
                     poll.modify(client, select.EPOLLIN)
-                    open_now[number] = client, service, time.monotonic() + timeout
+                    open_now[number] = client, service, time.monotonic() + WAIT_TIMEOUT
                     if service.port == CLIENT_FIRST:
                         client.send(b"GET / HTTP/1.0\r\n\r\n")
                     continue
@@ -191,12 +189,12 @@ def overflows() -> int:
     return sum(int(line.split()[1], 16) for line in lines)
 
 
-def measure(site: Site, loss: int, timeout: float = WAIT_TIMEOUT) -> Counter[Service]:
+def measure(site: Site, loss: int) -> Counter[Service]:
     before = overflows()
     # With losses some are expected, and to describe them would delay the others.
     failed = (lambda *_: None) if loss else partial(describe, site.lab)
     with losing(site.lab, loss):
-        hanging = inside(site.lab.client.name, partial(count_hanging, failed, timeout))
+        hanging = inside(site.lab.client.name, partial(count_hanging, failed))
     assert overflows() == before, "the machine is too busy: it has lost packets itself"
     for one in SERVICES:
         print(f"{loss}% loss, {one}: {hanging[one]} of {CONNECTIONS} hang")  # noqa: T201 - the figures
@@ -206,7 +204,7 @@ def measure(site: Site, loss: int, timeout: float = WAIT_TIMEOUT) -> Counter[Ser
 @pytest.mark.long
 @pytest.mark.parametrize("loss", [0, 3])
 def test_without_a_flood_no_client_hangs(site: Site, loss: int) -> None:
-    assert not measure(site, loss, RETRIES_TIMEOUT).total()
+    assert not measure(site, loss).total()
     assert not any(one.answered for one in site.cookies())
 
 

@@ -38,8 +38,7 @@ table inet loss {{
 """One of a hundred packets of the link is lost."""
 HOLD: Final = 30.0
 """Seconds for which what is not known is held; a slow machine needs some to go on."""
-LATE: Final = 2.0
-"""Seconds. A new master replaces a conntrackd that has not answered for five."""
+LATE: Final = 5.0
 
 
 @pytest.fixture(scope="module")
@@ -79,7 +78,8 @@ def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: Sy
     os.kill(conntrackd, signal.SIGSTOP)
     try:
         with site.open_connections(SILENT, 10) as clients:
-            site.leave(active)
+            # The link between the directors stays.
+            site.pair.lab.cut(active)
             site.taken_by(successor)
             assert site.tracked(successor) < clients.streams
             # Servers send meanwhile, and get no answer: their packets are only held.
@@ -89,8 +89,8 @@ def test_news_that_come_after_the_addresses_have_moved_are_early_enough(site: Sy
     finally:
         with contextlib.suppress(ProcessLookupError):  # a new master has replaced it
             os.kill(conntrackd, signal.SIGCONT)
-        mark = time.monotonic()
-        site.leave(active, stay=True)
+    mark = time.monotonic()
+    site.pair.lab.mend(active)
     site.pair.wait_until_backup(active, mark)
 
 

@@ -25,8 +25,7 @@ from lvskeeper.lab.vm.machine import EMULATED_CPU, EMULATED_OPTIONS, KERNEL_OPTI
 
 BRIDGES: Final = ("front", "back")
 """The networks of eth0 and eth1."""
-LIMIT_SECONDS: Final = 1800.0
-"""For one command. Only a hang may reach it: on a busy host, `podman load` takes over 600."""
+LIMIT_SECONDS: Final = 600.0
 TEST_SECONDS: Final = 3600.0
 """For a whole test; the first one also builds the package and the disk."""
 TRANSFER_BYTES: Final = 1 << 30
