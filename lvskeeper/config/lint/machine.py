@@ -130,7 +130,8 @@ def _fifos(built: Built, host: Host) -> Iterator[Diagnostic]:
             continue
         if problem := host.fifo_problem(fifo.path, fifo.users(reader, defaults)):
             message = f"FIFO {fifo.path} cannot be used: {problem.reason}"
-            # An upgrade must not end a script that works, but that user must block no reload.
+            # The error stops an upgrade before it ends the script. A reload only warns, so that
+            # the owner of the FIFO cannot block it.
             report = error if host.for_user else warning
             yield report(Code.SCRIPT, lines[keyword].span(1), message, problem.hint)
 

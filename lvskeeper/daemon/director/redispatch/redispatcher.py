@@ -98,8 +98,8 @@ class Redispatcher:
             await self._flush()  # first, because the reading may take long
             waiting = await self._clients.read_all(self._index.watched.paths)
             stranded = self._stranded(waiting)
-        # Choose them now. If a probe fails during the next steps, its clients are not moved yet,
-        # and would use their one answer in half a second for the same server.
+        # Choose before the next await. The clients of a probe that fails meanwhile are not moved
+        # yet, so a nudge would send them to the same server.
         waking = [*self._to_wake(waiting, stranded)] if self._index.watched.cookies else []
         if news or stranded:
             # The kernel must have the weights, or it could choose the same server again.
