@@ -370,10 +370,15 @@ class ConntrackSync(Component):
                         self._free_ports()
             except (OperatorError, OSError) as error:
                 self._process.lose(for_operator(error), now)
-                if self._process.part is not self._part(self._spec):
-                    self._process.kill()
+                self._kill_in_wrong_role(self._spec)
             self._status.update(self._exchange(self._spec), now)
             self._offer_beacon()
+
+    def _kill_in_wrong_role(self, spec: StateSyncSpec) -> None:
+        # During the hold, its socket may still have the entries that held packets wait for.
+        holds = self.is_backup and asyncio.get_running_loop().time() < self._role_since + spec.hold
+        if self._process.part is not self._part(spec) and not holds:
+            self._process.kill()
 
     @property
     def _uses_beacon(self) -> bool:

@@ -329,6 +329,27 @@ def test_a_conntrackd_that_answers_no_more_is_replaced(
     run(work())
 
 
+@pytest.mark.parametrize("hold", [0, 600])
+def test_a_new_master_kills_a_hanging_conntrackd_only_after_the_hold(pair, monkeypatch, hold):
+    async def work():
+        side = Side(pair, "a", hold=hold, by_vrrp=True)
+        side.keeper.follow_role(SyncRole(master=False))
+        await until(lambda: "state_sync_started" in side.names)
+        await side.leave()
+        monkeypatch.setattr(kernel, "ANSWER_TIMEOUT", 0.3)
+        os.kill(process := side.process(), signal.SIGSTOP)
+        side.keeper.follow_role(SyncRole(master=True))
+        await side.keeper.poll()
+        os.kill(process, signal.SIGCONT)
+        os.kill(process, signal.SIGTERM)
+        _, status = await asyncio.to_thread(os.waitpid, process, 0)
+        await side.stop()
+        assert "state_sync_lost" in side.names
+        assert (status == signal.SIGKILL) == (not hold)
+
+    run(work())
+
+
 def add_entries(pair: Pair, side: str, count: int) -> None:
     file = pair.folder / "entries"
     file.write_text(
