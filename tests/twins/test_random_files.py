@@ -27,7 +27,7 @@ PAIRS = (
 )
 """The programs of both directors."""
 FILES = int(os.environ.get("LVSKEEPER_TWINS", "0"))
-AT_ONCE = 10
+AT_ONCE = 20
 """Cases that run beside one another; they mostly wait."""
 BFD_PART = 10
 """One file of so many tracks a BFD session, which needs whole daemons."""
