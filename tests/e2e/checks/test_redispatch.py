@@ -166,6 +166,16 @@ def test_with_each_feature(tmp_path, how, ipv6):
 
 
 @pytest.mark.long
+def test_a_client_of_syn_proxy_may_retransmit_while_it_is_moved(tmp_path):
+    async def in_turn(service, daemon, lab):
+        await asyncio.sleep(2 * service.number)
+        return await moves("silent", seconds=0.5, rate=400)(service, daemon, lab)
+
+    services = (Service(method, "syn_proxy", ipv6=True) for method in ("NAT", "FNAT") * 2)
+    play(tmp_path, [(service, in_turn) for service in services])
+
+
+@pytest.mark.long
 def test_without_connection_tracking(tmp_path):
     async def untracked(service, daemon, lab):
         visits = await moves("silent", servers=2, rate=40)(service, daemon, lab)

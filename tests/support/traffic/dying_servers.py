@@ -133,14 +133,14 @@ class RealServer:
             sock, peer = self._listener.accept()
             self.peers[peer[0].removeprefix("::ffff:")] += 1
             self._open.add(sock)
-            self._loop.add_reader(sock, self._read, sock)
+            self._loop.add_reader(sock, self._read, sock, bytearray())
             if self._pause:
                 self._loop.remove_reader(self._listener)
                 self._loop.call_later(self._pause, self._resume)
             if self._greets:
                 sock.send(b"%d" % self.number)
 
-    def _read(self, sock):
+    def _read(self, sock, received):
         with contextlib.suppress(OSError):
             data = sock.recv(2000, socket.MSG_DONTWAIT)
             self.headers += b"QUIT" in data
@@ -148,7 +148,8 @@ class RealServer:
                 self.checks += 1
                 sock.send(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n")
             elif data:
-                sock.send(b"%d" % self.number * data.endswith(QUESTION))
+                received += data  # a waiting client of syn_proxy sends its first byte alone
+                sock.send(b"%d" % self.number * received.endswith(QUESTION))
                 return
         self._drop(sock)
 

@@ -122,6 +122,11 @@ def _read(
 
 
 def _move(handshakes: Services) -> None:
+    # IPVS comes first, or a retransmission in between would get a new entry for the old server.
+    close_in_ipvs(
+        (client, server if path.translates else DestKey(vip, server.port))
+        for path, client, vip, server in handshakes
+    )
     # With a confirmed conntrack entry, IPVS would drop the next SYN, and schedule the one after it.
     tracks = bool(read_number(CONNTRACK.name))
     with contextlib.closing(ConntrackClient()) as conntrack:
@@ -131,7 +136,3 @@ def _move(handshakes: Services) -> None:
                     conntrack.forget_unanswered(client, service, server)
             elif path.method is Method.NAT and tracks:
                 conntrack.forget_unanswered(client, None, server)
-    close_in_ipvs(
-        (client, server if path.translates else DestKey(vip, server.port))
-        for path, client, vip, server in handshakes
-    )
