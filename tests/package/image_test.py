@@ -248,17 +248,19 @@ def test_as_process_1_it_receives_the_signal_as_well(image: Image, site: Site) -
 
 @pytest.mark.timeout(TEST_SECONDS)
 def test_under_its_unit_it_serves_after_a_reboot_with_its_drain(image, package, release, tmp_path):
-    archive = tmp_path / "image.tar"
-    image.buildah("push", "--quiet", "lvskeeper", f"docker-archive:{archive}:localhost/lvskeeper")
+    # The host unpacks the image; in emulation, that takes many minutes
+    files = tmp_path / "files"
+    (store := files / "var/lib/containers/storage").mkdir(parents=True)
+    target = f"containers-storage:[overlay@{store}+{tmp_path}/run:overlay.skip_mount_home=true]"
+    image.buildah("push", "--quiet", "lvskeeper", f"{target}localhost/lvskeeper")
     script = "apt-get purge -y lvskeeper; apt-get install -y --no-install-recommends podman crun"
     drained, other = SERVERS.values()
     service = f"tcp {VIP} 80"
-    with installed_director(disk_with(package, release, script), SITES["first"]) as network:
+    with installed_director(disk_with(package, release, script, files), SITES["first"]) as network:
         vm = network.vm
-        vm.copy(archive, "/root")
         vm.copy(UNIT, "/etc/systemd/system")
         vm.write({"/etc/lvskeeper/lvskeeper.conf": FIRST_CONFIGURATION})
-        vm.run(f"podman load -qi /root/image.tar; systemctl enable --now {UNIT.name}")
+        vm.run(f"systemctl enable --now {UNIT.name}")
         network.serves()
         vm.run(f"podman exec lvskeeper lvskeeper drain {drained}; systemctl reload {UNIT.name}")
         vm.run("podman exec lvskeeper sh -c 'pgrep -x systemd && type curl ping killall'")

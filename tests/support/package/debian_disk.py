@@ -74,17 +74,17 @@ class Disk:
     """The saved state of a machine that has booted from the image."""
 
 
-def disk_with(package: Path, release: str, script: str = "") -> Disk:
+def disk_with(package: Path, release: str, script: str = "", files: Path | None = None) -> Disk:
     """Return a disk on which apt has installed *package* with all that it recommends, or a bundle.
 
     The booted machine cannot download anything. A *script* can: it runs before the first boot, and
-    finds a clone of the current commit in /root/lvskeeper.
+    finds a clone of the current commit in /root/lvskeeper. The folder *files* is copied to /.
     """
     kernel = _kernel(release)
-    recipe = package.read_bytes() + Path(__file__).read_bytes() + script.encode()
+    recipe = package.read_bytes() + Path(__file__).read_bytes() + f"{script}{files}".encode()
     key = hashlib.sha256(recipe).hexdigest()[:12]
     image = CACHE / f"disk-{release}-{key}.ext4"
-    if script or not image.exists():
+    if script or files or not image.exists():
         with Machine(release) as machine:
             if package.suffix == ".deb":
                 shutil.copy(package, machine.root / "tmp/package.deb")
@@ -97,6 +97,8 @@ def disk_with(package: Path, release: str, script: str = "") -> Disk:
             if script:
                 clone_into(machine.root)
                 assert machine.enter("sh", "-ec", script, log=sys.stderr) == 0, "the script failed"
+            if files:
+                _run("cp", "-aT", files, machine.root)
             machine.chroot("sh", "-c", "apt-get clean; rm -rf /tmp/* /var/lib/apt/lists/*")
             _make_bootable(machine, kernel)
             draft = image.with_suffix(".new")
