@@ -204,6 +204,7 @@ def measure(site: Site, loss: int) -> Counter[Service]:
 @pytest.mark.long
 @pytest.mark.parametrize("loss", [0, 3])
 def test_without_a_flood_no_client_hangs(site: Site, loss: int) -> None:
+    """A single hang can be chance: after four losses in a row, plain TCP needs 15 s too."""
     assert not measure(site, loss).total()
     assert not any(one.answered for one in site.cookies())
 
