@@ -28,13 +28,11 @@ from _pytest.unraisableexception import collect_unraisable
 from support.harness.crashes import CRASHED
 from support.harness.isolation import isolate_files, isolate_network_and_processes, keep_in_memory
 from support.harness.privileges import why_no_namespaces
-from support.harness.stalls import Stalls
+from support.harness.stalls import TIMED_NICENESS, Stalls
 
 from lvskeeper.lab.vm.kernels import inside_vm
 
 COMPUTING_LANES: Final = 2
-TIMED_NICENESS: Final = -10
-"""Files that wait for timers get a processor before lint, the VMs and other programs."""
 COMPUTING_GC: Final = 50000
 """New objects between two searches for garbage, instead of 700."""
 REPEATED: Final = pytest.StashKey[list[pytest.TestReport]]()

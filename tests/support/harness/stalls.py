@@ -6,6 +6,8 @@ import os
 import time
 from typing import Final, Self, final
 
+TIMED_NICENESS: Final = -10
+"""What runs on the real clock gets a processor before lint, counting VMs and other programs."""
 TICK: Final = 0.01
 STALL: Final = 0.03
 """Seconds. The fastest VRRP routers of the tests declare their peer dead after about this time."""

@@ -17,6 +17,7 @@ from io import BytesIO
 from pathlib import Path
 from typing import Final, Self
 
+from support.harness.stalls import TIMED_NICENESS
 from support.package.debian_disk import Disk
 from support.waiting import wait_until
 
@@ -174,7 +175,8 @@ class DebianVm:
                 f"virtio-net-pci,netdev={name},romfile=,mac=52:54:00:00:0{self._number}:0{number}"
             )
             words += ["-netdev", tap, "-device", card]
-        return words
+        # Its clock is the real one, so other work on the host must not slow it down
+        return ["nice", "-n", str(TIMED_NICENESS), *words]
 
     def _wait_for_boot(self) -> None:
         while self._receive()[1] != "up":
