@@ -2,11 +2,14 @@
 
 import os
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from support.package.debian_box import ROOT, host_release
 from support.package.debian_builds import package_of
+from support.package.debian_disk import Disk, disk_with
+from support.package.debian_vm import booted_once
 
 
 @pytest.fixture(scope="session")
@@ -32,3 +35,9 @@ def release_package(release: str, request: pytest.FixtureRequest) -> Path:
     if release == host_release() or os.environ.get("LVSKEEPER_DEB"):
         return request.getfixturevalue("package")
     return package_of("HEAD", release)
+
+
+@pytest.fixture(scope="module")
+def booted(release_package: Path, release: str) -> Iterator[Disk]:
+    with booted_once(disk_with(release_package, release)) as disk:
+        yield disk

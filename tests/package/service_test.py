@@ -12,7 +12,6 @@ import re
 import threading
 import time
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
 
 import pytest
@@ -27,11 +26,10 @@ from support.networks.ebpf_site import (
     ebpf_director,
     headers_are_on,
 )
-from support.package.conf_sites import CONF, service_files, site_of
 from support.package.debian_builds import package_of
 from support.package.debian_disk import Disk, disk_with
-from support.package.debian_vm import TEST_SECONDS, booted_once
-from support.package.installed_director import InstalledDirector, installed_director, who
+from support.package.debian_vm import TEST_SECONDS
+from support.package.installed_director import FILE, START, InstalledDirector, who
 from support.versions import BEFORE_BPF_UNIT, LAST_RELEASE
 
 pytestmark = [
@@ -40,54 +38,13 @@ pytestmark = [
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
 ]
 
-FILE: Final = "/etc/lvskeeper/lvskeeper.conf"
-START: Final = "systemctl enable --now lvskeeper"
 ROLLBACK_SECONDS: Final = 60
 
 
-@pytest.fixture(scope="module")
-def disk(release_package: Path, release: str) -> Iterator[Disk]:
-    with booted_once(disk_with(release_package, release)) as booted:
-        yield booted
-
-
 @pytest.fixture
-def director(disk: Disk) -> Iterator[InstalledDirector]:
-    with ebpf_director(disk) as made:
+def director(booted: Disk) -> Iterator[InstalledDirector]:
+    with ebpf_director(booted) as made:
         yield made
-
-
-@pytest.mark.parametrize("name", service_files())
-def test_a_file_serves_after_a_start_a_kill_and_a_reboot(disk: Disk, name: str) -> None:
-    file = CONF / name
-    with installed_director(disk, site_of(name)) as director:
-        files = {f"/etc/lvskeeper/{one.name}": one.read_text() for one in file.parent.glob("*.*")}
-        if file.suffix == ".conf":
-            files[FILE] = file.read_text()
-        else:
-            files["/etc/default/lvskeeper"] = f'LVSKEEPER_OPTIONS="-f /etc/lvskeeper/{file.name}"\n'
-        director.vm.write(files)
-        director.vm.run(START)
-        works(director)
-
-        director.kill_director()
-        works(director)
-        director.is_well(kills=1)
-
-        # A twin needs nothing at a boot that its first file does not need
-        if file.suffix == ".conf" and name != "pair/director2.conf":
-            director.reboot()
-            works(director)
-            director.is_well()
-
-
-def works(director: InstalledDirector) -> None:
-    director.serves()
-    director.checks_servers()
-    director.wait(
-        lambda: re.search(r"real servers (\d+)/\1\b", director.unit("StatusText")),
-        "a real server is down",
-    )
 
 
 def test_keywords_work_after_a_start_a_kill_and_a_reboot(director: InstalledDirector) -> None:

@@ -110,8 +110,11 @@ PARTS = (
             load=Load.ONE_PROCESSOR,
         ),
     )),
-    Part("installed", "the units, the daemon's rights, conf/", (
+    Part("installed", "the units, the daemon's rights", (
         Files("service", "package/service_test.py package/pair_test.py", load=Load.ONE_PROCESSOR),
+    )),
+    Part("examples", "conf/", (
+        Files("examples", "package/examples_test.py", load=Load.ONE_PROCESSOR),
     )),
     Part("bench", "code that runs for each check or advert", (
         Program("bench", "bench", Load.MACHINE),

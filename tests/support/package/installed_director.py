@@ -17,6 +17,8 @@ from support.waiting import wait_until
 
 from lvskeeper.lab.netns import inside, set_sysctls
 
+FILE: Final = "/etc/lvskeeper/lvskeeper.conf"
+START: Final = "systemctl enable --now lvskeeper"
 WAIT_TIMEOUT: Final = 180.0
 """Seconds for what takes some ten in emulation."""
 REQUEST_SECONDS: Final = 20.0
