@@ -29,9 +29,11 @@ class Process:
 
     def __init__(self, job: Job, record: Record) -> None:
         self.job, self.log, self.began = job, record.log(job.name), time.time()
+        # Under nohup, each program that a test starts would ignore SIGHUP
+        command = ["env", "--default-signal=HUP", *job.command]
         with self.log.open("w") as log:
             self.child = subprocess.Popen(
-                job.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, process_group=0
             )
 
     def output(self) -> str:

@@ -44,8 +44,8 @@ def project(tmp_path, monkeypatch):
         Path(name).write_text(text)
 
 
-def start(*words):
-    command = [sys.executable, "-c", MAIN, *words]
+def start(*words, under=()):
+    command = [*under, sys.executable, "-c", MAIN, *words]
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
@@ -104,6 +104,11 @@ def test_what_fails_a_run(file, text, status, words):
     Path(file).write_text(text)
     found, output = end(start())
     assert (found, words in output) == (status, True), output
+
+
+def test_under_nohup_a_job_does_not_ignore_sighup():
+    Path("program.py").write_text("import signal; signal.raise_signal(signal.SIGHUP)")
+    assert f"exit status -{signal.SIGHUP:d}" in end(start("b", under=["nohup"]))[1]
 
 
 def test_an_unknown_part_gets_the_names():
