@@ -28,7 +28,7 @@ from _pytest.unraisableexception import collect_unraisable
 from support.harness.crashes import CRASHED
 from support.harness.isolation import isolate_files, isolate_network_and_processes, keep_in_memory
 from support.harness.privileges import why_no_namespaces
-from support.harness.stalls import TIMED_NICENESS, Stalls
+from support.harness.stalls import Stalls, raise_priority
 
 from lvskeeper.lab.vm.kernels import inside_vm
 
@@ -60,7 +60,7 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
     computing = [one for one in files if not is_timed(one[0].path) and lanes > 1]
     config._tmp_path_factory.getbasetemp()
     gc.collect()
-    watch = Stalls(TIMED_NICENESS) if config.option.repeat_after_stall else contextlib.nullcontext()
+    watch = Stalls() if config.option.repeat_after_stall else contextlib.nullcontext()
     with watch as stalls:
         first = Lanes(session, stalls)
         first.run(timed, lanes)
@@ -174,8 +174,7 @@ class Lanes:
             if not timed:
                 gc.set_threshold(COMPUTING_GC)
             elif not inside_vm():
-                with contextlib.suppress(PermissionError):
-                    os.setpriority(os.PRIO_PROCESS, 0, TIMED_NICENESS)
+                raise_priority()
             if not why_no_namespaces():
                 isolate_files()
                 if timed and not inside_vm():

@@ -75,11 +75,13 @@ PARTS = (
         Files("operation", "e2e/observe/* e2e/manual/* e2e/processes/*"),
         Files("laboratory", "lab/* release/*", load=Load.ONE_PROCESSOR),
     )),
-    Part("keepalived", "the drop-in, scripts, what must equal keepalived", (
+    Part("keepalived", "the drop-in, what must equal keepalived", (
         Program("twins", "LVSKEEPER_TWINS=500 pytest tests/twins/test_random_files.py"),
         Program("services", "differential", Load.WAITS),
-        Program("timelines", "timelines 0 99"),
         Files("cases", "as_keepalived/* differential/* twins/* e2e/keepalived/*"),
+    )),
+    Part("scripts", "how and when scripts run", (
+        Program("timelines", "timelines 0 99"),
         Program("commands", f"{COMMANDS} -m 'not ipvs'"),
         Program("commands-vm", f"{COMMANDS} -m ipvs", in_vm=True),
     )),

@@ -6,6 +6,8 @@ import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, as_completed
 
+from support.harness.stalls import raise_priority
+
 from lvskeeper.lab import netns, warm_server
 from timelines.judge import MAX_PLAYS, Verdict, judge
 from timelines.stories import make_story
@@ -36,6 +38,7 @@ def main() -> int:
     options, began = parse(), time.monotonic()
     seeds = range(options.first, (options.first if options.last is None else options.last) + 1)
     different, accepted, replayed = [], Counter(), 0
+    raise_priority()
     netns.remove_leftovers()
     # The server would import these only when it is idle, which it never is here
     for name in (*warm_server.LOADED_WHEN_IDLE, "cli.as_keepalived.main"):

@@ -13,15 +13,21 @@ STALL: Final = 0.03
 """Seconds. The fastest VRRP routers of the tests declare their peer dead after about this time."""
 
 
+def raise_priority() -> None:
+    """Give this process and its later children the priority of timed tests, if it may have it."""
+    with contextlib.suppress(PermissionError):
+        os.setpriority(os.PRIO_PROCESS, 0, TIMED_NICENESS)
+
+
 @final
 class Stalls:
-    """A context manager for the sleepers, which run with *niceness* if they may."""
+    """A context manager for the sleepers."""
 
-    def __init__(self, niceness: int) -> None:
+    def __init__(self) -> None:
         context = multiprocessing.get_context("fork")
         self._last = context.RawValue("d", 0.0)
         self._sleepers = [
-            context.Process(target=self._sleep, args=(processor, niceness, os.getpid()))
+            context.Process(target=self._sleep, args=(processor, os.getpid()))
             for processor in os.sched_getaffinity(0)
         ]
 
@@ -40,10 +46,9 @@ class Stalls:
         """When the last stall ended, on the monotonic clock."""
         return self._last.value
 
-    def _sleep(self, processor: int, niceness: int, owner: int) -> None:
+    def _sleep(self, processor: int, owner: int) -> None:
         os.sched_setaffinity(0, {processor})
-        with contextlib.suppress(PermissionError):
-            os.setpriority(os.PRIO_PROCESS, 0, niceness)
+        raise_priority()
         with contextlib.suppress(KeyboardInterrupt):
             while os.getppid() == owner:
                 before = time.monotonic()
