@@ -75,6 +75,7 @@ def _each(pattern: str, *numbers: int) -> tuple[str, ...]:
     return tuple(pattern.format(number) for number in numbers)
 
 
+_ALLOW_SCRIPT_USERS: Final = f"install -D -m 644 -t {FOLDER} {DROP_IN}; systemctl daemon-reload"
 _WEB: Final = ("tcp 192.0.2.10 80", "tcp 2001:db8::10 80")
 _FRONT: Final = "eth0 192.0.2.1/24 2001:db8::1/64"
 _VIP: Final = "eth0 192.0.2.1/24 192.0.2.10/32"
@@ -92,7 +93,7 @@ _PAIR: Final = Site(
     _each("10.1.{}.2/32", 1, 2, 3) + _each("fd01:{}::2/128", 1, 2, 3),
     servers=("back 10.0.0.254/24 fd00::fe/64",),
     client=("front 192.0.2.10/24 2001:db8:c::10/64",),
-    commands=f"install -D -m 644 -t {FOLDER} {DROP_IN}; systemctl daemon-reload",
+    commands=_ALLOW_SCRIPT_USERS,
 )  # fmt: skip
 
 SITES: Final = {
@@ -110,6 +111,7 @@ SITES: Final = {
         _each("198.51.100.{}/24", 11, 12, 21, 22, 31, 32, 41, 42, 43),
         servers=("route add default via 198.51.100.1",),
         scripts={"/usr/local/bin/load-of": SUCCESS},
+        commands=_ALLOW_SCRIPT_USERS,
     ),
     "databases": Site(
         _each("tcp 192.0.2.10 {}", 3306, 5432, 6379, 389),
@@ -132,7 +134,8 @@ SITES: Final = {
         ),
         _each("198.51.100.{}/24", 11, 12),
         scripts={"/usr/local/bin/announce": SUCCESS, "/usr/local/bin/tell-somebody": SUCCESS},
-        commands="getent passwd operator || useradd --system --gid operator operator",
+        commands="getent passwd operator || useradd --system --gid operator operator; "
+        + _ALLOW_SCRIPT_USERS,
     ),
     "nodes": Site(
         _WEB[:1],
