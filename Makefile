@@ -28,7 +28,7 @@ integration: ready-integration ### after a change of the daemon: real clocks, ot
 	@$(AS_ROOT) packaging/test.sh integration
 
 release: ready-release ### before a release: all that CI does not run; it goes on where it was interrupted (hours)
-	@exec $(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m release $(PART)
+	@exec $(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m release $(PART) $(PARTS)
 
 demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 to 4 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo

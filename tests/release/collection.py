@@ -18,6 +18,11 @@ class LongTest(NamedTuple):
         return self.node.partition("::")[0]
 
 
+def pytest_collectreport(report):
+    if report.skipped:  # the whole file; its job reports the reason
+        print(f"{PREFIX}0\t{report.nodeid}")
+
+
 def pytest_collection_finish(session):
     for item in session.items:
         if item.get_closest_marker("long") or item.path.name.endswith(PACKAGE_TESTS):

@@ -38,6 +38,9 @@ def main(words: Sequence[str], parts: tuple[Part, ...]) -> int:
                 return _run(names or known, parts, Path(folder, "root.img"))
         except KeyboardInterrupt:
             return INTERRUPTED
+        except BrokenPipeError:  # Ctrl-C has also ended the reader, such as tee
+            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+            return INTERRUPTED
         finally:
             subprocess.run([ROOT / "packaging/restore-owner.sh"], check=False)
 
@@ -87,8 +90,8 @@ def _run(names: Sequence[str], parts: tuple[Part, ...], image: Path) -> int:
     except KeyboardInterrupt:
         print("\n== interrupted; the same command goes on with the jobs that have not passed")
         raise
-    except runner.CodeChangedError:
-        print("== stopped, because a file has changed; to edit meanwhile, use another clone")
+    except runner.CodeChangedError as file:
+        print(f"== stopped, because a file has changed: {file}; edit in another clone meanwhile")
     finally:
         print(report(record, {name: [job.name for job in planned[name]] for name in planned}))
     return int(not all(record.has_passed(job.name) for name in names for job in planned[name]))

@@ -49,7 +49,7 @@ SCHEDULES = "LVSKEEPER_SCHEDULES=34000 pytest --hypothesis-profile=night"
 COMMANDS = "LVSKEEPER_COMMANDS=500 pytest tests/as_keepalived/test_scripts.py"
 
 PARTS = (
-    Part("vrrp", "the router, handover, watch_links, resources", (
+    Part("vrrp", "the router, handover, watch_links, resources, clusters", (
         Files("links", "e2e/vrrp/test_silent_links.py", processes=5),
         Files("vrrp", "e2e/vrrp/*"),
         Files("pair", "e2e/pair/*"),
@@ -103,7 +103,7 @@ PARTS = (
         Files("known", "chaos/*"),
     )),
     # These build into dist/ and .cache/, so each is one job
-    Part("packages", "the .deb, the rpm, the container, the bundle, pipx", (
+    Part("packages", "the .deb, the rpm, the container, the bundle, pipx, toa, resources", (
         Files("packages", "package/*", load=Load.ONE_PROCESSOR),
     )),
     Part("upgrades", "the packages' scripts, stored files", (

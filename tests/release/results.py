@@ -48,28 +48,28 @@ def read_output(output: str, status: int, began: float, ended: float) -> Result:
     return Result(passed, counts.get("skipped", 0), failures, notes, began, ended)
 
 
-def fingerprint() -> str:
-    """Return a hash of all files that git does not ignore, and of the tests' variables."""
+def file_states() -> set[tuple[str, bool, bytes]]:
+    """Return the name, the executable bit and the hash of each file that git does not ignore."""
     listing = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    variables = sorted(item for item in os.environ.items() if item[0].startswith("LVSKEEPER_"))
-    digest = hashlib.sha256(repr(variables).encode())
-    for name in sorted(set(subprocess.check_output(listing).split(b"\0"))):
-        if (file := Path(os.fsdecode(name))).is_file():
-            digest.update(b"%s %d " % (name, file.stat().st_mode & 0o100))
-            digest.update(hashlib.sha256(file.read_bytes()).digest())
-    return digest.hexdigest()[:12]
+    return {
+        (name, bool(file.stat().st_mode & 0o100), hashlib.sha256(file.read_bytes()).digest())
+        for name in os.fsdecode(subprocess.check_output(listing)).split("\0")
+        if (file := Path(name)).is_file()
+    }
 
 
 class Record:
-    """The result and the log of each job, for the present code."""
+    """The result and the log of each job, for the present files and the tests' variables."""
 
     def __init__(self) -> None:
-        self._code = fingerprint()
-        self.folder = Path(".cache/release", self._code)
+        self._files = file_states()
+        variables = sorted(item for item in os.environ.items() if item[0].startswith("LVSKEEPER_"))
+        digest = hashlib.sha256(repr((variables, sorted(self._files))).encode())
+        self.folder = Path(".cache/release", digest.hexdigest()[:12])
         self.folder.mkdir(parents=True, exist_ok=True)
 
-    def is_current(self) -> bool:
-        return fingerprint() == self._code
+    def changed_files(self) -> set[str]:
+        return {name for name, *_ in file_states() ^ self._files}
 
     def log(self, job: str) -> Path:
         return self.folder / f"{job}.log"

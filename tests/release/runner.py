@@ -75,6 +75,7 @@ def run(jobs: Sequence[Job], record: Record) -> None:
                 _finish(process, record)
             if now - shown >= PROGRESS_INTERVAL:
                 shown = now
+                _require_same_code(record)
                 for process in running:
                     _show(process, process.progress())
     finally:
@@ -82,11 +83,16 @@ def run(jobs: Sequence[Job], record: Record) -> None:
 
 
 def _finish(process: Process, record: Record) -> None:
+    process.signal(signal.SIGKILL)  # children that it has left would slow down later jobs
     result = read_output(process.output(), process.child.returncode, process.began, time.time())
     _show(process, f"FAILED: see {process.log}" if result.failures else "passed")
-    if not record.is_current():
-        raise CodeChangedError
+    _require_same_code(record)
     record.write(process.job.name, result)
+
+
+def _require_same_code(record: Record) -> None:
+    if changed := record.changed_files():
+        raise CodeChangedError(min(changed))
 
 
 def _show(process: Process, state: str) -> None:

@@ -8,7 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.paths import TESTS
+from support.harness.process_state import alive
+from support.paths import ROOT, TESTS
 from support.waiting import wait_until
 
 pytestmark = pytest.mark.long
@@ -28,7 +29,7 @@ while os.path.exists(".cache/hold"):
 """
 TEST = "import pytest\ndef test_short(): assert False\n@pytest.mark.long\ndef test_long(): {}\n"
 FILES = {
-    ".gitignore": ".cache\n.hypothesis\n__pycache__\n",
+    ".gitignore": (ROOT / ".gitignore").read_text(),
     "pytest.ini": "[pytest]\naddopts = -ra -p lanes\nmarkers = long\n",
     "program.py": PROGRAM,
     "tests/a/test_a.py": TEST.format("pass"),
@@ -84,7 +85,25 @@ def test_a_result_does_not_count_if_a_file_changes_meanwhile():
     process, _ = start_and_hold()
     Path(".cache/hold").rename("new.py")
     status, output = end(process)
-    assert (status, "a file has changed" in output, "\nb not run\n" in output) == (1, True, True)
+    assert (status, "has changed: new.py" in output, "\nb not run\n" in output) == (1, True, True)
+
+
+def test_its_own_log_and_a_failure_of_the_fuzzer_are_no_change():
+    Path("program.py").write_text("import os; os.system('touch nohup.out a.log fuzz-failure.txt')")
+    assert end(start("b"))[0] == 0
+
+
+def test_the_children_of_a_job_end_with_it():
+    Path("program.py").write_text("import os; os.system('sleep 600 & echo $! >.cache/pid')")
+    end(start("b"))
+    wait_until(lambda: not alive(int(Path(".cache/pid").read_text())))
+
+
+def test_an_interrupt_may_also_end_the_reader_of_its_output():
+    process, _ = start_and_hold()
+    process.stdout.close()
+    process.send_signal(signal.SIGINT)
+    assert process.wait() == 130
 
 
 @pytest.mark.parametrize(
@@ -93,12 +112,13 @@ def test_a_result_does_not_count_if_a_file_changes_meanwhile():
         ("tests/a/test_a.py", TEST.format("assert False"), 1, "FAILED tests/a/test_a.py::"),
         ("tests/a/test_a.py", TEST.format("pytest.skip('no vsftpd')"), 1, "they need: no vsftpd"),
         ("tests/a/test_a.py", TEST.format("pytest.skip('needs Linux 9')"), 0, "a passed 0 0 1 "),
+        ("tests/a/test_b.py", "import pytest; pytest.importorskip('absent')", 1, "they need"),
         ("tests/a/test_a.py", "import absent", 1, "No module named 'absent'"),
         ("tests/test_b.py", TEST.format("pass"), 1, "no part has tests/test_b.py"),
         ("tests/b_test.py", "def test_package(): pass", 1, "no part has tests/b_test.py"),
         ("program.py", "raise SystemExit('3 violations')", 1, "exit status 1: 3 violations"),
     ],
-    ids=["failure", "skip", "excused", "import", "long", "package", "program"],
+    ids=["failure", "skip", "excused", "file", "import", "long", "package", "program"],
 )  # fmt: skip
 def test_what_fails_a_run(file, text, status, words):
     Path(file).write_text(text)

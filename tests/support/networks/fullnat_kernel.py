@@ -50,7 +50,7 @@ def missing() -> str:
     if not KERNEL:
         return f"needs a kernel in {VARIABLE}: a bzImage of Linux 2.6.32 with the FULLNAT patch v3"
     if not Path(KERNEL).is_file():
-        return f"needs the FULLNAT kernel: {VARIABLE} names {KERNEL}, which is no file"
+        return f"{VARIABLE} names no file"
     for program in (QEMU, "micromamba"):
         if shutil.which(program) is None:
             return f"needs {program}"
