@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.own_loop import run_in_own_loop
 
 T = TypeVar("T")
 
@@ -28,7 +29,7 @@ def with_route(work: Callable[[Any], Awaitable[T]], failure: str, deadline: floa
             return await work(route)
 
     try:
-        return asyncio.run(run())
+        return run_in_own_loop(run)
     except (OSError, library.NetlinkError, library.NetlinkDecodeError) as error:
         reason = str(error) or "the kernel does not answer"
         raise OperatorError(f"{failure}: {reason}", status=ExitStatus.KERNEL) from error

@@ -29,6 +29,7 @@ from lvskeeper.kernel.nft.nfnetlink import (
     attributes,
     request,
 )
+from lvskeeper.kernel.system.own_loop import run_in_own_loop
 from lvskeeper.kernel.system.programs import KILL_TIMEOUT, SEARCH_PATH, find_program, run_program
 from lvskeeper.kernel_names import numbered
 from lvskeeper.netlink import NLMSG_ERROR, attribute, error_of, messages
@@ -320,7 +321,8 @@ def tried_by_program(text: str) -> bool:
     if (program := find_program("nft")) is None:
         return False
     try:
-        return not asyncio.run(_run_child((program, "-f", "-"), text.encode(), NFT_TIMEOUT))[0]
+        argv = program, "-f", "-"
+        return not run_in_own_loop(lambda: _run_child(argv, text.encode(), NFT_TIMEOUT))[0]
     except OSError:
         return False
 
