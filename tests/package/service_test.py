@@ -25,6 +25,7 @@ from support.networks.ebpf_site import (
     configuration,
     ebpf_director,
     headers_are_on,
+    recovers,
 )
 from support.package.debian_builds import package_of
 from support.package.debian_disk import Disk, disk_with
@@ -51,15 +52,15 @@ def test_keywords_work_after_a_start_a_kill_and_a_reboot(director: InstalledDire
     director.vm.write({FILE: configuration(**KEYWORDS)})
     director.vm.run(START)
     all_are_on(director)
-    director.is_well()
+    recovers(director)
 
     director.kill_director()
     all_are_on(director)
-    director.is_well(kills=1)
+    recovers(director, kills=1)
 
     director.reboot()
     all_are_on(director)
-    director.is_well()
+    recovers(director)
     stop_leaves_nothing(director)
 
 
@@ -115,7 +116,7 @@ def test_reload_switches_keywords_on_and_off(director: InstalledDirector) -> Non
     headers_are_on(director)
     director.kill_director()
     all_are_on(director)
-    director.is_well(kills=1)
+    recovers(director, kills=1)
 
 
 def test_reload_with_confirm_rolls_keywords_back_or_keeps_them(director: InstalledDirector) -> None:
@@ -141,7 +142,7 @@ def test_reload_with_confirm_rolls_keywords_back_or_keeps_them(director: Install
     director.wait(lambda: director.journal().count("reload_rolled_back") == 2, "no rollback")
     all_are_on(director)
     assert director.director_pid() == pid
-    director.is_well()
+    recovers(director)
 
 
 def test_reload_without_the_loader_changes_nothing(director: InstalledDirector) -> None:
@@ -178,7 +179,7 @@ def test_keywords_work_for_one_host_in_the_file_of_keepalived(director: Installe
     })  # fmt: skip
     director.vm.run(START)
     all_are_on(director)
-    director.is_well()
+    recovers(director)
 
 
 @pytest.mark.parametrize("commit", [LAST_RELEASE, BEFORE_BPF_UNIT])
@@ -201,7 +202,7 @@ def test_an_upgrade_and_the_way_back_keep_connections(release_package, release, 
         assert vm.call(f"dpkg --compare-versions {version(director)} gt {first}")[0] == 0
         reload(director, configuration(**KEYWORDS))
         all_are_on(director)
-        director.is_well()
+        recovers(director)
         stop_leaves_nothing(director)
 
         vm.write({FILE: configuration()})

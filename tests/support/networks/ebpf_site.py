@@ -124,6 +124,16 @@ def all_are_on(director: InstalledDirector) -> None:
     assert director.director_pid() == pid != ""
 
 
+def recovers(director: InstalledDirector, *, kills: int = 0) -> None:
+    """Without the flood and the lacking address of :func:`all_are_on`, no problem is left."""
+    vm, address = director.vm, f"{DIRECT.split()[1]}/32 dev lo"
+    vm.hosts["lacking"].ip(f"address add {address}")
+    director.wait(lambda: _has_lacking_server(director), "the repaired server does not return")
+    director.wait(lambda: "FLOOD" not in vm.run("lvskeeper status"), "the flood does not end")
+    director.is_well(kills=kills)
+    vm.hosts["lacking"].ip(f"address delete {address}")
+
+
 def all_are_off(director: InstalledDirector) -> None:
     """Clients are served, and no keyword has an effect."""
     director.wait(lambda: not programs(director), "a program stays at a device")

@@ -47,6 +47,7 @@ class DebianVm:
         self._writable = writable
         self._prefix = laboratory_prefix()
         self._stack = contextlib.ExitStack()
+        self.hosts: dict[str, Namespace] = {}
 
     def __enter__(self) -> Self:
         with self._stack as stack:
@@ -82,7 +83,7 @@ class DebianVm:
 
     def host(self, role: str) -> Namespace:
         """Return a new namespace with a device on each bridge, which has the bridge's name."""
-        host = self._namespace(role)
+        host = self.hosts[role] = self._namespace(role)
         set_sysctls(host.name, {"ipv6/conf/default/accept_dad": "0"})
         for name in BRIDGES:
             self._switch.ip(
