@@ -168,9 +168,10 @@ def test_with_each_feature(tmp_path, how, ipv6):
 @pytest.mark.long
 def test_a_client_of_syn_proxy_may_retransmit_while_it_is_moved(tmp_path):
     async def in_turn(service, daemon, lab):
-        await asyncio.sleep(2 * service.number)
-        return await moves("silent", seconds=0.5, rate=400)(service, daemon, lab)
+        async with turn:
+            return await moves("silent", seconds=0.5, rate=400)(service, daemon, lab)
 
+    turn = asyncio.Lock()
     services = (Service(method, "syn_proxy", ipv6=True) for method in ("NAT", "FNAT") * 2)
     play(tmp_path, [(service, in_turn) for service in services])
 
