@@ -46,6 +46,8 @@ class Part:
 
 
 SCHEDULES = "LVSKEEPER_SCHEDULES=34000 pytest --hypothesis-profile=night"
+HALF = "any_routers or impaired"
+LINKS = "tests/sim/test_silent_links.py"
 COMMANDS = "LVSKEEPER_COMMANDS=500 pytest tests/as_keepalived/test_scripts.py"
 
 PARTS = (
@@ -90,8 +92,12 @@ PARTS = (
         Files("files", "config/*", load=Load.ONE_PROCESSOR),
     )),
     Part("schedules", "VRRP's state machine", (
-        Program("routers", f"{SCHEDULES} tests/sim/test_schedules.py"),
-        Program("links", f"{SCHEDULES} tests/sim/test_silent_links.py -k random_schedules"),
+        Program("half-1", f"{SCHEDULES} tests/sim/test_schedules.py -k '{HALF}'"),
+        Program("half-2", f"{SCHEDULES} tests/sim/test_schedules.py -k 'not ({HALF})'"),
+    )),
+    Part("links", "the rules of watch_links", (
+        Program("three", f"{SCHEDULES} {LINKS} -k 'random_schedules and not 2'"),
+        Program("two", f"{SCHEDULES} {LINKS} -k 'random_schedules and 2'"),
     )),
     Part("elections", "who is master: the order, waits, watch_links", (
         Files("releases", "sim/*", load=Load.ONE_PROCESSOR),
