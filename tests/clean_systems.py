@@ -21,7 +21,7 @@ COMMANDS: Final = {
     "demo": "make demo",
     "test": "make test",
     "integration": "make integration",
-    "packages": "make release PART=packages,upgrades,installed,examples",
+    "packages": "make release PART=packages,upgrades,installed,pair,examples",
     "bench": "make bench",
     # Most users have a kernel with ip_vs. After its installations, `make test` does the same there
     # as here, and would take hours in emulation.

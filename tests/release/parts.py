@@ -119,7 +119,10 @@ PARTS = (
         ),
     )),
     Part("installed", "the units, the daemon's rights", (
-        Files("service", "package/service_test.py package/pair_test.py", load=Load.ONE_PROCESSOR),
+        Files("service", "package/service_test.py", load=Load.ONE_PROCESSOR),
+    )),
+    Part("pair", "the manual's steps for a pair, doctor", (
+        Files("pair", "package/pair_test.py", load=Load.MACHINE),
     )),
     Part("examples", "conf/", (
         Files("examples", "package/examples_test.py", load=Load.ONE_PROCESSOR),
