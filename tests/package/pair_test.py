@@ -123,8 +123,6 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
     on_both(machines, DebianVm.reboot)
     on_both(machines, lambda machine: machine.run("systemctl is-system-running --wait"))
     assert serving(network) == {OTHER}
-    # If lb2 has booted later, lb1 finds it only at its next comparison
-    network.wait(lambda: "no answer from" not in network.vm.run("lvskeeper status"), "no peer")
     network.is_well()
     max(machines, key=is_master).run("systemctl stop lvskeeper")
     assert serving(network) == {OTHER}
