@@ -47,7 +47,9 @@ class Part:
 
 SCHEDULES = "LVSKEEPER_SCHEDULES=34000 pytest --hypothesis-profile=night"
 HALF = "any_routers or impaired"
-LINKS = "tests/sim/test_silent_links.py"
+LINKS = (
+    "tests/sim/test_silent_links.py::test_random_schedules_end_with_one_master_that_has_its_links"
+)
 COMMANDS = "LVSKEEPER_COMMANDS=500 pytest tests/as_keepalived/test_scripts.py"
 
 PARTS = (
@@ -96,8 +98,8 @@ PARTS = (
         Program("half-2", f"{SCHEDULES} tests/sim/test_schedules.py -k 'not ({HALF})'"),
     )),
     Part("links", "the rules of watch_links", (
-        Program("three", f"{SCHEDULES} {LINKS} -k 'random_schedules and not 2'"),
-        Program("two", f"{SCHEDULES} {LINKS} -k 'random_schedules and 2'"),
+        Program("three", f"{SCHEDULES} {LINKS}[3]"),
+        Program("two", f"{SCHEDULES} {LINKS}[2]"),
     )),
     Part("elections", "who is master: the order, waits, watch_links", (
         Files("releases", "sim/*", load=Load.ONE_PROCESSOR),
