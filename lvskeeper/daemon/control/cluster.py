@@ -51,6 +51,8 @@ COMPARE_INTERVAL: Final = 10.0
 EARLY_COMPARE_INTERVAL: Final = 0.5
 """Seconds between comparisons during the first ``COMPARE_INTERVAL``, until all nodes have answered.
 This node may soon be master, and by then it needs the orders that it has missed."""
+RETRY_INTERVAL: Final = 1.0
+"""Seconds between two questions to a node that has not answered."""
 
 Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
@@ -75,7 +77,7 @@ class Cluster:
         self._last: ClusterSummary | None = None
         """What the nodes answered when they were last asked."""
         self._soon = asyncio.Event()
-        """Set if orders have changed, so that the next comparison must not wait."""
+        """Set if orders have changed or a node is back: the next comparison must not wait."""
         self._complete = False
         """Whether the IPVS processes of all nodes have ever answered in the same comparison."""
         self._credentials = NodeCredentials(spec)
@@ -87,6 +89,7 @@ class Cluster:
         """Answer other nodes until cancelled."""
         serving: asyncio.Task[None] | None = None
         early_until = asyncio.get_running_loop().time() + COMPARE_INTERVAL
+        retrying = asyncio.create_task(self._retry_silent_nodes())
         try:
             while True:
                 try:
@@ -108,10 +111,21 @@ class Cluster:
                         await self._soon.wait()
                 self._soon.clear()
         finally:
-            if serving is not None:
-                serving.cancel()
-                await asyncio.wait({serving})
+            tasks = {retrying} if serving is None else {retrying, serving}
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks)
             await self._client.close()
+
+    async def _retry_silent_nodes(self) -> None:
+        """Compare as soon as a node answers again, so that status no longer reports it."""
+        while True:
+            await asyncio.sleep(RETRY_INTERVAL)
+            answered = self._last.answers if self._last else {}
+            silent = (node for node in self._spec.nodes if answered.get(node.name) is False)
+            answers = await asyncio.gather(*map(self._client.query, silent))
+            if any(answer.view is not None for answer in answers):
+                self._soon.set()
 
     async def _note(self, problem: str, hint: str) -> None:
         """Report *problem* once, until another one or none is found."""

@@ -128,6 +128,19 @@ async def test_a_node_that_does_not_run_or_hangs_is_shown_quickly(
     assert (three.view, three.problem) == (None, "no answer within 0.5 s")
 
 
+async def test_a_node_that_returns_is_noticed_before_the_next_comparison(
+    files: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("COMPARE_INTERVAL", "EARLY_COMPARE_INTERVAL"):
+        monkeypatch.setattr(f"lvskeeper.daemon.control.cluster.{name}", 10 * LIMIT)
+    port = free_port()
+    async with node(spec_of(files, "one", port, *NAMES), Supervisor()) as cluster:
+        await until(cluster.summary)
+        assert cluster.summary().answers == {"two": False, "three": False}
+        async with node(spec_of(files, "two", port, *NAMES), Supervisor()):
+            await until(lambda: cluster.summary().answers == {"two": True, "three": False})
+
+
 async def test_another_token_is_refused(files: Path) -> None:
     (files / "other").write_text(TOKEN[::-1])
     (files / "other").chmod(0o600)
