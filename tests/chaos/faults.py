@@ -71,10 +71,6 @@ class Fault(NamedTuple):
     """The servers that `status` may call down."""
     shows: str = ""
     """What `status` must report."""
-    drops_adverts: bool = False
-    """Whether frames pass and adverts do not, so that plain VRRP would make the backup master."""
-    lacks_evidence: bool = False
-    """Whether a master cannot test that it passes IP packets, so that plain VRRP decides."""
 
 
 FAULTS = {}
@@ -259,7 +255,7 @@ def no_descriptors(_site, director):
         yield
 
 
-@fault("daemon", lasts=CHECKS, unsyncs=True, lacks_evidence=True)
+@fault("daemon", lasts=CHECKS, unsyncs=True)
 def no_descriptors_router(_site, director):
     with _without_descriptors(director.process("router")):
         yield
@@ -390,14 +386,7 @@ def adverts_filtered(_site, director):
     director.host.run(["nft", "delete table inet fault"])
 
 
-@fault(
-    "way rules checks sync",
-    outage=TAKE_OVER + 1,
-    lasts=CHECKS,
-    downs=SERVERS,
-    shows="adverts",
-    drops_adverts=True,
-)
+@fault("way rules checks sync", outage=TAKE_OVER + 1, lasts=CHECKS, downs=SERVERS, shows="adverts")
 def firewall_closed(_site, director):
     """A failed ruleset drops all IP packets; frames still pass."""
     chains = (

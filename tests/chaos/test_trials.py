@@ -40,6 +40,8 @@ def test_a_director_takes_over_while_its_ipvs_process_starts(tmp_path):
 
 
 @pytest.mark.long
-def test_the_pair_recovers_from_two_masters_that_plain_vrrp_has_too(tmp_path):
+def test_a_master_without_descriptors_holds_back_a_backup_without_adverts(tmp_path):
     with Site(tmp_path).running() as site:
-        Trials(site).run("firewall_closed@backup+no_descriptors_router@master")
+        trials = Trials(site)
+        for fault in ("firewall_closed", "adverts_filtered"):
+            trials.run(f"{fault}@backup+no_descriptors_router@master")

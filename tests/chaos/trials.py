@@ -8,7 +8,7 @@ from collections import Counter
 from functools import partial
 from math import inf
 
-from chaos.faults import CHECKS, FAULTS, MASTER, REPAIR
+from chaos.faults import FAULTS, MASTER, REPAIR
 from chaos.kernel_state import kernel_state
 from chaos.traffic import NEW_TIMEOUT, PAUSE, SERVICES, visit
 from support.waiting import LIMIT, wait_until
@@ -55,12 +55,6 @@ def parse(trial):
     return sorted(found, key=lambda part: (part[0].uses.isdisjoint(FIRST), "way" in part[0].uses))
 
 
-def has_two_masters(parts):
-    """Return whether these faults meet the limit of `watch_links` in docs/pair-limits.md."""
-    no_copies = any(fault.lacks_evidence for fault, at in parts if at == MASTER)
-    return no_copies and any(fault.drops_adverts for fault, at in parts if at != MASTER)
-
-
 class Trials:
     """Its methods raise ``AssertionError`` for a violation."""
 
@@ -77,8 +71,7 @@ class Trials:
         faults = [fault for fault, _ in parts]
         placed = [(fault, site.director(master=at == MASTER)) for fault, at in parts]
         at_master = [fault for fault, at in parts if at == MASTER]
-        two_masters = has_two_masters(parts)
-        moves = two_masters or any("way" in fault.uses for fault in at_master)
+        moves = any("way" in fault.uses for fault in at_master)
         felt = faults if moves else at_master
         outage = sum(fault.outage for fault in felt)
         outage += sum(fault.delays for fault in felt) if outage else 0
@@ -95,8 +88,6 @@ class Trials:
             struck = time.monotonic()
             self._watch_status(placed, until=struck + lasts + WATCHED)
         deadline = min(struck + outage, time.monotonic() + REPAIR) if outage else self.began
-        if two_masters:  # the remaining master may have taken all servers out
-            deadline = time.monotonic() + REPAIR + CHECKS
         self._wait_for_calm()
         self._wait_until_none(self._differences)
         self._visit_from(port)

@@ -23,6 +23,7 @@ from lvskeeper.core.bfd.packet import (
 )
 from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.network.interfaces import interface_name
 from lvskeeper.kernel.system.sockets import set_receive_buffer
 from lvskeeper.units import NO_ADDRESS, Address, format_address, parse_address
 
@@ -155,7 +156,7 @@ class Receiver:
                     destination = Address(address)
         interface = ""
         with contextlib.suppress(OSError):  # it may be gone by now
-            interface = socket.if_indextoname(index)
+            interface = interface_name(self._socket, index)
         source = parse_address(sender.partition("%")[0])
         received = Received(packet, source, destination, interface, ttl, self._multihop)
         if len(self._known) >= KNOWN:

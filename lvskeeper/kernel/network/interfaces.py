@@ -1,11 +1,18 @@
 """Network interfaces by name."""
 
+import fcntl
+import os
 import socket
-from typing import final
+from struct import Struct
+from typing import Final, final
 
 import msgspec
 
 from lvskeeper.errors import ExitStatus, OperatorError
+
+_SIOCGIFNAME: Final = 0x8910
+_REQUEST: Final = Struct("@16si20x")
+"""``struct ifreq``: the name and the index."""
 
 
 @final
@@ -34,3 +41,12 @@ def find_interface(name: str) -> Interface:
         return Interface(name, socket.if_nametoindex(name))
     except OSError:
         raise InterfaceGoneError(name) from None
+
+
+def interface_name(sock: socket.socket, index: int) -> str:
+    """Return the name of the interface *index*, asked through *sock*. Raises ``OSError``.
+
+    ``if_indextoname`` opens a socket for each call, so it fails without a free descriptor.
+    """
+    answer = fcntl.ioctl(sock, _SIOCGIFNAME, _REQUEST.pack(b"", index))
+    return os.fsdecode(answer.partition(b"\0")[0])

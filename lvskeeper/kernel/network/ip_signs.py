@@ -9,6 +9,7 @@ from typing import Final, final
 
 from lvskeeper.checksum import internet_sum
 from lvskeeper.kernel.netlink.rtnetlink_codec import Link
+from lvskeeper.kernel.network.interfaces import interface_name
 from lvskeeper.kernel.network.neighbour_claims import pass_only_icmp6
 from lvskeeper.kernel.system import sockets as bpf
 from lvskeeper.kernel.system.sockets import Instruction, attach_filter
@@ -75,7 +76,7 @@ class Pinger:
                     data, (source, *_) = sock.recvfrom(128)
                     kind, _, _, mark, index = _ECHO.unpack(data[-_ECHO.size :].rjust(_ECHO.size))
                     if kind in {_REPLY4, _REPLY6} and mark == self._mark:
-                        yield socket.if_indextoname(index), parse_address(source.partition("%")[0])
+                        yield interface_name(sock, index), parse_address(source.partition("%")[0])
 
     def close(self) -> None:
         """Close the sockets."""

@@ -14,6 +14,7 @@ from lvskeeper.kernel.network.address_probe import (
     solicitation,
     solicited_node,
 )
+from lvskeeper.kernel.network.interfaces import interface_name
 from lvskeeper.kernel.network.neighbour_claims import pass_only_advertisements
 from lvskeeper.kernel.system.sockets import LOAD, PACKET_TYPE, attach_filter
 from lvskeeper.units import Address
@@ -78,7 +79,8 @@ class LinkProber:
         data, ancillary, _, _ = self._icmp.recvmsg(128, socket.CMSG_SPACE(_PACKET_INFO.size))
         if len(data) >= _TARGET.stop and data[4] & _SOLICITED:
             for _, _, value in ancillary:
-                yield socket.if_indextoname(*_PACKET_INFO.unpack(value)), Address(data[_TARGET])
+                (index,) = _PACKET_INFO.unpack(value)
+                yield interface_name(self._icmp, index), Address(data[_TARGET])
 
     def close(self) -> None:
         """Close the sockets."""

@@ -3,8 +3,6 @@
 import asyncio
 import contextlib
 import errno
-import os
-import resource
 import socket
 import time
 from pathlib import Path
@@ -14,6 +12,7 @@ from support.config.memory_files import MemoryFiles
 from support.kernel.limits import (
     lowered,
     without_conntrack,
+    without_descriptors,
     without_neighbours,
     without_socket_memory,
 )
@@ -162,17 +161,6 @@ def without_any_entry(lab):
     entry = "-p udp -s 203.0.113.7 -d 203.0.113.8 --sport 7 --dport 7 -t 300 -u SEEN_REPLY,ASSURED"
     lab.director.run(["conntrack", "-I", *entry.split()])
     return without_conntrack(lab)
-
-
-@contextlib.contextmanager
-def without_descriptors(_lab):
-    before = resource.getrlimit(resource.RLIMIT_NOFILE)
-    os.close(free := os.open("/", os.O_PATH))
-    resource.setrlimit(resource.RLIMIT_NOFILE, (free, before[1]))
-    try:
-        yield
-    finally:
-        resource.setrlimit(resource.RLIMIT_NOFILE, before)
 
 
 SHORTAGES = {

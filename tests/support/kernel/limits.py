@@ -1,6 +1,8 @@
 """Lowers limits of the kernel. Most hold for the whole machine, so use them only in a VM."""
 
 import contextlib
+import os
+import resource
 from functools import partial
 from pathlib import Path
 
@@ -63,3 +65,15 @@ def without_neighbours(_lab):
 def without_socket_memory(_lab):
     with lowered("net.ipv4.tcp_mem", "1 1 1"), lowered("net.ipv4.udp_mem", "1 1 1"):
         yield
+
+
+@contextlib.contextmanager
+def without_descriptors(_lab=None):
+    """Leave this process no free descriptor."""
+    before = resource.getrlimit(resource.RLIMIT_NOFILE)
+    os.close(free := os.open("/", os.O_PATH))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (free, before[1]))
+    try:
+        yield
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, before)
