@@ -48,6 +48,12 @@ def is_link_local(address: Address) -> bool:
     return len(address) == 16 and address.startswith(b"\xfe\x80")
 
 
+def is_in_network(address: bytes, member: bytes, prefix: int) -> bool:
+    """Return whether *address* shares its first *prefix* bits with *member*."""
+    differing = (int.from_bytes(address) ^ int.from_bytes(member)).bit_length()
+    return len(address) == len(member) and differing <= 8 * len(member) - prefix
+
+
 def address_text(address: Address) -> str:
     """Return the text of *address*, or an empty string for ``NO_ADDRESS``."""
     return format_address(address) if address != NO_ADDRESS else ""

@@ -72,6 +72,8 @@ def test_what_it_removes_returns_and_doctor_does_not_warn(booted: Machine, manag
         wait_until(lambda: loss.search(journal(booted), before), lambda: journal(booted), limit=30)
         wait_until(lambda: is_whole(booted), lambda: journal(booted), limit=5)
         becomes_master(booted)
+        route = "ip", "route", "get", "192.0.2.2"
+        wait_until(lambda: " src 192.0.2.1 " in booted.run(*route).stdout, lambda: journal(booted))
         found = booted.run("lvskeeper", "doctor", "--listen", "0", check=False).stdout
         assert not re.search(r"^warning +managers", found, re.MULTILINE), found
         assert re.search(rf"^ok +managers +{manager} manages eth0", found, re.MULTILINE), found

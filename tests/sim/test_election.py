@@ -1,5 +1,6 @@
 """No addition to VRRP leaves clients without service for longer than plain VRRP does."""
 
+import asyncio
 from dataclasses import replace
 from random import Random
 
@@ -16,6 +17,7 @@ from support.versions import BEFORE_ONE_ORDER
 
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.replay import differences, replay
+from lvskeeper.core.vrrp.tracking.trackers import MAX_FLAP_DELAY
 
 STORIES = 3
 """For each setup; `make release` plays many more."""
@@ -44,6 +46,46 @@ def test_the_judge_finds_the_faults_of_a_release_that_had_them(finding):
 def test_a_sample_of_the_matrix(setup):
     stories = Random(str(setup)).sample(stories_of(setup, pairs=100), STORIES)
     assert {story: found for story in stories if (found := unexplained(setup, story))} == {}
+
+
+def test_a_pair_serves_after_its_switch_has_flapped():
+    async def work(site):
+        await site.start()
+        await asyncio.gather(site.take("carrier_flaps@a"), site.take("carrier_flaps@b"))
+        await site.run(4)
+        return site.served[-1][1]
+
+    assert simulate(Setup(), work) == "a"
+
+
+@pytest.mark.parametrize("setup", [Setup(), Setup(layout="group"), Setup((255, 100), "0")], ids=str)
+def test_a_director_whose_link_has_flapped_returns_when_its_wait_is_over(setup):
+    async def work(site):
+        await site.start()
+        await site.run(MAX_FLAP_DELAY - 2, "carrier_flaps@a")
+        before = site.served[-1][1]
+        await site.run(4)
+        return before, site.served[-1][1]
+
+    assert simulate(setup, work) == ("b", "a")
+
+
+@pytest.mark.parametrize("weight", ["-60", "60", "impaired"])
+@pytest.mark.parametrize(
+    ("story", "serves"),
+    [
+        ("carrier_flaps@a program_dies@b", "a"),
+        ("carrier_flaps@a power_off@b", "a"),
+        ("sends_no_adverts@a", "b"),
+        ("program_dies@b sends_no_adverts@a", "a"),
+        ("sends_no_adverts@a program_dies@b", "a"),
+        ("program_dies@a sends_no_adverts@b", "b"),
+    ],
+)
+def test_a_reason_against_a_director_counts_only_while_its_peer_can_serve(weight, story, serves):
+    outcome = play(Setup(weight=weight), story)
+    assert outcome.served[-1][1] == serves
+    assert outcome.outage < 4
 
 
 def test_the_manual_names_each_limit():

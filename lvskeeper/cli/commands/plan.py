@@ -201,7 +201,9 @@ def _of_kernel(
     """Return the changes to this kernel, and notes about them."""
     from lvskeeper.daemon.planning.director_start import is_idle, plan
     from lvskeeper.daemon.planning.notes import notes
-    from lvskeeper.daemon.planning.router_start import plan_router
+    from lvskeeper.daemon.planning.router_start import kept_addresses, plan_router
+    from lvskeeper.daemon.router.addresses.own_addresses import why_kept
+    from lvskeeper.doctor.network import programs_here
     from lvskeeper.kernel.ipvs.client import IpvsClient
     from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
 
@@ -224,7 +226,11 @@ def _of_kernel(
             held = [config.addresses for config in router.instances] if router else []
             moving = {address.address for addresses in held for address in addresses}
             remarks = notes(spec, native=client.traits.native_fullnat, moving=moving)
-    return changes + plan_router(router, run_dir, instances), remarks
+    beside_keepalived = "keepalived" in programs_here()
+    if router is not None and not beside_keepalived:
+        remarks += (str(why_kept(held)) for held in kept_addresses(router, run_dir))
+    changes += plan_router(router, run_dir, instances, beside_keepalived=beside_keepalived)
+    return changes, remarks
 
 
 def _print_text(changes: "Sequence[Change]", *, of_kernel: bool) -> None:

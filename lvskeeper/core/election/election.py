@@ -23,13 +23,14 @@ from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.fitness import Facts, Fall, Health, problem_of
 from lvskeeper.core.election.handover import Handover, Terms
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Answered, Inquiry
+from lvskeeper.core.election.other_master import OtherMaster
 from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
 from lvskeeper.core.election.waits import Delay, Waiting
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Apply, Router
-from lvskeeper.core.vrrp.order import Condition, Criterion, Proof, Standing
+from lvskeeper.core.vrrp.order import Condition, Criterion, Proof, Standing, outranks
 from lvskeeper.core.vrrp.states import MUTE, State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
@@ -64,8 +65,11 @@ class _Seat:
         self.fall: Final = Fall()
         self.resources: Resources | None = None
         self.published: Resources | None = None
-        self.problem = ""
+        self.problem = self.flapping = ""
         """Why this instance alone should not replace a master that works."""
+        self.other_master: Final = OtherMaster()
+        self.stays = False
+        """Whether it cannot send adverts, but does not yield, because the other master fails."""
         self.basis: tuple[TrackingResult, Address] | None = None
         """The verdict and the source at its last review."""
 
@@ -144,6 +148,12 @@ class Election:
             if (resources, problem) != (seat.resources, seat.problem):
                 seat.resources, seat.problem = resources, problem
                 self._changed.add(member.key)
+
+    def set_flapping(self, key: InstanceKey, problem: str) -> None:
+        """Note the *problem* of the links of *key*, as :meth:`set_problem`."""
+        if (seat := self._seats.get(key)) is not None and problem != seat.flapping:
+            seat.flapping = problem
+            self._changed.add(key)
 
     def set_conntrack_full(self, *, is_full: bool) -> None:
         """Note whether the conntrack table is nearly full."""
@@ -249,12 +259,24 @@ class Election:
         """Return the heartbeats of a director whose instances have stopped."""
         return [*self._watch.report(self._own, now)] if self._watch else []
 
-    def on_advert(self, key: InstanceKey, priority: int) -> list[out.Effect]:
-        """Handle an advert for an instance that cannot send its own, before the instance does."""
-        if priority and key in self._mute and self._router.instances[key].state is State.MASTER:
-            # The other master gets no adverts from here and will never yield, so this one must.
-            return [Apply(key, ev.Faulted(MUTE))]
-        return []
+    def on_advert(self, key: InstanceKey, source: Address, priority: int) -> list[out.Effect]:
+        """Handle an advert before the instance does; a repeated one only if that cannot send."""
+        instance, seat = self._router.instances[key], self._seats[key]
+        seat.stays = False
+        if priority:
+            seat.other_master.on_advert(source, priority)
+        if not priority or key not in self._mute:
+            return []
+        # The other master gets no adverts from here and will never yield, so this one must.
+        # That is only a preference: perhaps no other director can serve.
+        health = Health.of(self._router.unit(key), ignored=MUTE.kind)
+        own = Condition(impaired=health.impaired, lowered=health.lowered, proof=Proof.NONE)
+        tracks = (track for track, _ in self._router.tracks(key))
+        other = seat.other_master.condition(instance.tracking, tracks)
+        if outranks(other, own) is not None:
+            return [Apply(key, ev.Faulted(MUTE))] if instance.state is State.MASTER else []
+        seat.stays = True
+        return [Apply(key, ev.Healed(MUTE))] if MUTE in instance.faults else []
 
     def on_due(self, key: InstanceKey, now: float) -> list[out.Effect]:
         """Delay the take-over of *key* if necessary; call :meth:`review` first."""
@@ -370,7 +392,8 @@ class Election:
     def defends(self, key: InstanceKey) -> bool:
         """Return False if another machine may be right to claim the addresses of *key*."""
         evidence = self._watch.evidence.get(key) if self._watch else None
-        return key not in self._mute or bool(evidence and evidence.copies(mute=True))
+        has_copies = bool(evidence and evidence.copies(mute=True))
+        return key not in self._mute or has_copies or self._seats[key].stays
 
     def up_since(self, key: InstanceKey) -> float | None:
         """Return when the instance *key* left INIT or FAULT."""
@@ -430,7 +453,9 @@ class Election:
         health, first = Health.of(members), members[0]
         evidence = self._watch.evidence.get(first.key) if self._watch else None
         seats = (self._seats[member.key] for member in members)
-        waits = [seat.waiting.reason(self._facts, now) or seat.problem for seat in seats]
+        waits = [
+            seat.waiting.reason(self._facts, now) or seat.problem or seat.flapping for seat in seats
+        ]
         wait = next(filter(None, waits), "") or (evidence.findings.wait if evidence else "")
         order = self._seats[first.key].handover
         fallen = self._seats[first.key].fall.of(first, now)

@@ -5,14 +5,16 @@ which current addresses would be removed.
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
 from lvskeeper.daemon.planning.change import Change, Effect
+from lvskeeper.daemon.planning.lost_routes import lost_routes
 from lvskeeper.daemon.planning.router_reload import held_text, joins_again, links_below
+from lvskeeper.daemon.router.addresses.own_addresses import VirtualAddresses, devices_of
 from lvskeeper.daemon.router.addresses.vip_installer import Holdings, noted_holdings
-from lvskeeper.daemon.router.addresses.vip_manager import devices_of
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.runtime.runtime_dir import is_taken
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
@@ -22,11 +24,16 @@ from lvskeeper.observe.views.router import InstanceView
 
 
 def plan_router(
-    spec: RouterSpec | None, run_dir: Path, instances: Sequence[InstanceView] | None = None
+    spec: RouterSpec | None,
+    run_dir: Path,
+    instances: Sequence[InstanceView] | None = None,
+    *,
+    beside_keepalived: bool = False,
 ) -> list[Change]:
     """Return what a router with *spec* would do to this kernel; ``None`` stands for no router.
 
-    *instances* are the instances of a running router, if it answers.
+    *instances* are the instances of a running router, if it answers. *beside_keepalived*, the
+    virtual addresses leave already when that program stops.
     """
     noted = noted_holdings(run_dir)
     if spec is None and noted is None:
@@ -37,18 +44,62 @@ def plan_router(
         rules = frozenset(map(comparable, client.rules()))
     running = is_taken(run_dir)
     wanted = spec or RouterSpec()
+    left = dict(_leftovers(wanted, noted or Holdings(), present, running=running))
     changes = [
         *_devices(wanted),
         *_static(wanted, present, routes, rules),
-        *_leftovers(wanted, noted or Holdings(), present, running=running),
+        *left.values(),
         *_other_leftovers(wanted, noted or Holdings(), routes, rules, running=running),
     ]
+    # If a router could not write its file, its own addresses would look like strays.
+    if noted is not None or not instances:
+        listed = {change.what for change in changes}
+        further = _strays_and_routes(wanted, run_dir, left, waiting=beside_keepalived)
+        changes += (change for change in further if change.what not in listed)
     for config in wanted.instances:
         if instances is None:
             changes += _instance(config, noted, present, running)
         else:
             changes += _running_instance(config, instances, present)
     return changes
+
+
+def kept_addresses(spec: RouterSpec, run_dir: Path) -> list[HeldAddress]:
+    """Return the virtual addresses that stay, because their interface has no other address."""
+    with RouteClient() as client:
+        return _strays(spec, run_dir, _links(client))[1]
+
+
+def _links(client: RouteClient) -> LinkTable:
+    links = LinkTable()
+    links.fill(client.links(), client.addresses(), 0.0)
+    return links
+
+
+def _strays(
+    spec: RouterSpec, run_dir: Path, links: LinkTable
+) -> tuple[list[HeldAddress], list[HeldAddress]]:
+    noted = noted_holdings(run_dir) or Holdings()
+    added = {held.address for held in noted.addresses if links.stands(*held.name)}
+    return VirtualAddresses(spec).strays(links, added)
+
+
+def _strays_and_routes(
+    spec: RouterSpec, run_dir: Path, left: Collection[HeldAddress], *, waiting: bool
+) -> Iterator[Change]:
+    """Yield the addresses of other programs that go, and the routes that need them or *left*."""
+    with RouteClient() as client:
+        links = _links(client)
+        removed, _ = _strays(spec, run_dir, links)
+        routes = [*lost_routes(client, links, [*left, *removed])]
+    when = " when keepalived stops" * waiting
+    for held in removed:
+        text = f"delete address {held}{when}, until its instance is master"
+        yield Change(text, Effect.INTERRUPTS, "addresses", waiting=waiting)
+    for route in routes:
+        yield Change(
+            f"delete route {route}{when}", Effect.CONNECTIONS, "addresses", waiting=waiting
+        )
 
 
 def _place(held: HeldAddress) -> PlacedAddress:
@@ -96,7 +147,7 @@ def _static(
 
 def _leftovers(
     spec: RouterSpec, noted: Holdings, present: frozenset[PlacedAddress], *, running: bool
-) -> Iterator[Change]:
+) -> Iterator[tuple[HeldAddress, Change]]:
     """Yield the addresses of an earlier or running router that would be removed."""
     stay = {_place(held) for held in spec.static_addresses}
     later = {_place(held) for config in spec.instances for held in config.addresses}
@@ -112,7 +163,7 @@ def _leftovers(
         more = ", until its instance is master" if place in later else ""
         # A move to a virtual device on the same link causes no gap.
         effect = Effect.IN_PLACE if running and place in below else Effect.INTERRUPTS
-        yield Change(f"delete address {held}{more}", effect, "addresses")
+        yield held, Change(f"delete address {held}{more}", effect, "addresses")
 
 
 def _other_leftovers(

@@ -17,6 +17,7 @@ from lvskeeper.daemon.router.addresses.packet_hold import PacketHold
 from lvskeeper.daemon.router.addresses.vip_firewall import VipFirewallManager
 from lvskeeper.daemon.router.base.component import BeforeReload, Component, DirectorMessage, Shared
 from lvskeeper.daemon.router.fitness.conntrack import FullConntrackTable
+from lvskeeper.daemon.router.fitness.flapping_links import FlappingLinks
 from lvskeeper.daemon.router.fitness.ipvs_process import IpvsProcessWatch
 from lvskeeper.daemon.router.handover.inquiry import PeerQuestions
 from lvskeeper.daemon.router.handover.orders import HandoverOrders
@@ -47,6 +48,7 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         EffectLog(shared),  # an effect is logged before its consequences
         FullConntrackTable(shared),  # it measures before the inquiry answers
         IpvsProcessWatch(shared),
+        FlappingLinks(shared),
         ScriptHosts(shared, trackers),  # no script's result may come before the first transition
         trackers,
         PacketHold(shared),  # the hold begins before the addresses are there

@@ -12,6 +12,14 @@ from typing import Final
 ROOT: Final = Path("/proc/sys/net/ipv4/conf")
 
 
+def keeps_secondaries(device: str, root: Path = ROOT) -> bool:
+    """Return whether the first address of a network can leave *device* without the others."""
+    files = (root / name / "promote_secondaries" for name in (device, "all"))
+    with contextlib.suppress(OSError):
+        return any(file.read_bytes().strip() != b"0" for file in files)
+    return False
+
+
 @contextlib.contextmanager
 def kept_secondaries(devices: Iterable[str], root: Path = ROOT) -> Iterator[None]:
     """Set ``promote_secondaries`` of *devices* during the block if it is off.

@@ -145,6 +145,18 @@ class VipStray(Event, frozen=True):
 
 
 @final
+class VipsReordered(Event, frozen=True):
+    """Virtual addresses came before the machine's own one, and were added again behind it.
+
+    That happens when a network manager or a DHCP client sets the machine's address again.
+    """
+
+    NAME: ClassVar = "vips_reordered"
+    LEVEL: ClassVar = Level.NOTICE
+    addresses: Annotated[str, "the addresses with their device"]
+
+
+@final
 class VipRefused(Event, frozen=True):
     """The kernel refused an address, route or rule; not repeated until the kernel accepts it.
 

@@ -393,7 +393,10 @@ class VrrpAnnounceFailed(Event, frozen=True):
 
 @final
 class LinkChanged(Event, frozen=True):
-    """An interface that VRRP uses appeared, disappeared, went up or went down."""
+    """An interface that VRRP uses appeared, disappeared, went up or went down.
+
+    While a link flaps, this director takes over only if no other one can serve.
+    """
 
     NAME: ClassVar = "link_changed"
     LEVEL: ClassVar = Level.NOTICE

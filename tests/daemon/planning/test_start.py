@@ -18,7 +18,7 @@ from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.planning.director_start import _ruleset, plan
-from lvskeeper.daemon.planning.router_start import plan_router
+from lvskeeper.daemon.planning.router_start import kept_addresses, plan_router
 from lvskeeper.daemon.router.addresses.vip_installer import Holdings, VipInstaller
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.runtime.runtime_dir import take_run_dir
@@ -137,6 +137,23 @@ def test_a_router_that_starts_adds_what_is_static_and_takes_part(tmp_path: Path)
     run("ip address add 192.0.2.1/24 dev v0")
     assert steps(router(HELD), tmp_path) == [joins]
     assert steps(None, tmp_path) == []
+
+
+def test_an_address_of_another_program_goes_with_the_routes_that_need_it(tmp_path: Path) -> None:
+    run("ip link add v0 up type veth peer name v1; ip link set v1 up")
+    run("ip address add 192.0.2.10/24 dev v0; ip route add default via 192.0.2.9 src 192.0.2.10")
+    assert kept_addresses(router(HELD), tmp_path) == [HELD]
+    assert not [what for what, _, _ in steps(router(HELD), tmp_path) if "delete" in what]
+    run("ip address add 10.0.0.1/24 dev v0; ip route add 10.1.0.0/16 via 10.0.0.9")
+    assert kept_addresses(router(HELD), tmp_path) == []
+    assert [what for what, _, waiting in steps(router(HELD), tmp_path) if not waiting][1:] == [
+        "delete address 192.0.2.10/24 dev v0, until its instance is master",
+        "delete route default via 192.0.2.9 dev v0",
+        "delete route 192.0.2.0/24 dev v0",
+    ]
+    run("ip address delete 192.0.2.10/24 dev v0")
+    with RouteClient() as client:
+        assert [it.prefix for it in client.routes() if len(it.destination) == 4] == [24, 16]
 
 
 def test_what_an_earlier_router_left_goes(tmp_path: Path) -> None:

@@ -65,6 +65,7 @@ class Daemon:
         links.append(codec.Link(len(LINKS) + 1, "port", True, True, machine.mac))
         own = [codec.PresentAddress(index_of(k), it.address, 24) for k, it in machine.ports.items()]
         self._links.fill(links, own, self._loop.time())
+        self._links.watch(() if machine.plain else LINKS, {})  # plain VRRP counts no flaps
 
     def statuses(self):
         priority = self.code.priority

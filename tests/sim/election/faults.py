@@ -10,6 +10,8 @@ OF_LINKS = set()
 """The faults after which `watch_links` promises service, also where VRRP has none."""
 BRIEF, SPANNING_TREE = 5.0, 8.0
 """Seconds of a fault that ends by itself, and until a new link forwards."""
+FLAPS = 8
+"""Enough for the longest wait."""
 
 
 def fault(function):
@@ -41,6 +43,7 @@ FAULTS |= {
     "closed_out": partial(_filter, (OUT,), ALL_IP),
     "only_services": partial(_filter, BOTH, ALL_IP - {SERVICE}),
     "no_adverts": partial(_filter, (IN,), {ADVERT}),
+    "sends_no_adverts": partial(_filter, (OUT,), {ADVERT}),
     "switch_drops_ip": partial(_lose, (FRONT,), BOTH, ALL_IP),
     "switch_drops_sent_ip": partial(_lose, (FRONT,), (OUT,), ALL_IP),
 }
@@ -72,6 +75,14 @@ async def flap(machine):
 async def no_carrier(machine):
     machine.ports[FRONT].carrier = False
     machine.update()
+
+
+@fault
+async def carrier_flaps(machine):
+    for carrier in (False, True) * FLAPS:
+        machine.ports[FRONT].carrier = carrier
+        machine.update()
+        await machine.network.loop.advance(BRIEF / (2 * FLAPS))
 
 
 @fault

@@ -44,7 +44,7 @@ LIMITS = (
 WORSE, WORSE_THAN_TWO = "worse", "worse than two masters"
 IP_TEST = 3.0
 """Seconds until the test over IP has moved the addresses."""
-REPAIRED_AFTER = {"flap": BRIEF, "reboot": SPANNING_TREE}
+REPAIRED_AFTER = {"flap": BRIEF, "carrier_flaps": BRIEF, "reboot": SPANNING_TREE}
 
 
 def limit_of(setup, story, own, violation):
@@ -77,7 +77,7 @@ def limit_of(setup, story, own, violation):
         and "notify" in setup.lines
         and own.recovery <= setup.interval,
         DEAF: is_worse
-        and (setup.waits or bool(names & {*ORDERS, "no_ports"}))
+        and (setup.waits or bool(names & {*ORDERS, "no_ports", "carrier_flaps"}))
         and any(_is_deaf(machine) for machine in holders),
         TWO_ALREADY: violation == WORSE_THAN_TWO
         and (len(holders) > 1 or own.recovery <= 2 * take_over),

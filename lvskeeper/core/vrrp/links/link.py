@@ -12,7 +12,7 @@ from typing import Final, final
 
 from lvskeeper.core.vrrp.links.heartbeat import Neighbours
 from lvskeeper.core.vrrp.links.spec import MAX_INTERVAL
-from lvskeeper.units import Address
+from lvskeeper.units import Address, is_in_network
 
 MAX_NEIGHBOURS: Final = 8
 """Neighbours of a link that are remembered, and as many that the peers have named."""
@@ -216,12 +216,6 @@ class Link:
         """Return whether it has just come up, and its switch port may not forward yet."""
         is_unproven = self.any.answered == -inf and not self.has_adverts
         return self.up and is_unproven and now - self.since < YOUNG_TIMEOUT
-
-
-def is_in_network(address: bytes, member: bytes, prefix: int) -> bool:
-    """Return whether *address* shares its first *prefix* bits with *member*."""
-    differing = (int.from_bytes(address) ^ int.from_bytes(member)).bit_length()
-    return len(address) == len(member) and differing <= 8 * len(member) - prefix
 
 
 def _distinct(*groups: Iterable[bytes]) -> tuple[Address, ...]:

@@ -22,7 +22,7 @@ time.
 MAX_RUN_DELAY: Final = 0.25
 """Seconds between a timeout and the time of the next run, within which that run is not skipped."""
 FLAP_DELAY: Final = 1.0
-"""Seconds that a flapping link must stay up at first; the time doubles with each flap."""
+"""Seconds until a link no longer counts as flapping; the time doubles with each flap."""
 MAX_FLAP_DELAY: Final = 60.0
 FLAP_TIMEOUT: Final = 60.0
 """Seconds. Once a link has been up this long, its earlier flaps no longer count."""
@@ -163,7 +163,7 @@ class ScriptTracker:
 
 @final
 class LinkTracker:
-    """An interface that may flap: down counts at once, up after a hold that each flap lengthens."""
+    """An interface: down counts at once, and up after the configured hold. It also counts flaps."""
 
     __slots__ = ("_flaps", "_healthy", "_hold", "_up", "_up_since")
 
@@ -186,7 +186,7 @@ class LinkTracker:
 
     def deadline(self) -> float:
         """Return when a link that is up gets the status well; infinite if it has it, or is down."""
-        return self._up_since + self._wait if self._up and not self._healthy else inf
+        return self._up_since + self._hold if self._up and not self._healthy else inf
 
     def on_link(self, now: float, *, up: bool) -> None:
         """Handle a link state from the kernel."""
@@ -199,7 +199,7 @@ class LinkTracker:
             self._healthy = False
             return
         self._up_since = now
-        self._healthy = self._wait == 0
+        self._healthy = self._hold == 0
 
     def on_timer(self, now: float) -> None:
         """Set the status to well if the link was up for long enough."""
@@ -207,12 +207,13 @@ class LinkTracker:
             self._healthy = True
 
     @property
-    def _wait(self) -> float:
-        if not self._flaps:
-            return self._hold
+    def stable_at(self) -> float:
+        """From when a link that is up no longer counts as flapping."""
+        if not (self._flaps and self._up):
+            return -inf
         # The limit avoids an overflow on a link that flaps for days
         doublings = min(self._flaps - 1, 30)
-        return max(self._hold, min(FLAP_DELAY * 2.0**doublings, MAX_FLAP_DELAY))
+        return self._up_since + min(FLAP_DELAY * 2.0**doublings, MAX_FLAP_DELAY)
 
 
 @final

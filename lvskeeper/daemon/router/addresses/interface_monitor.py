@@ -87,6 +87,7 @@ class InterfaceMonitor(Component):
         """The source addresses that the configuration names."""
         self._link_states: dict[str, str] = {}
         """The last reported state of each interface."""
+        self._unusable: set[str] = set()
         self._macs: dict[str, bytes] = {}
         self._hold_timer: asyncio.TimerHandle | None = None
         self._loss_timer: asyncio.TimerHandle | None = None
@@ -267,8 +268,17 @@ class InterfaceMonitor(Component):
             self._vips.on_gone(lost, now)
             if added:
                 self._vips.remove_strays(added)
+            self._vips.keep_own_first(self._with_new_address(news))
             if touched:
                 self._vips.check_routes_soon()
+
+    def _with_new_address(self, news: Sequence[News]) -> set[str]:
+        """Return the devices that may have got an IPv4 address of the machine."""
+        if any(isinstance(item, Overrun) for item in news):
+            return _interfaces(self._spec)
+        added = (item.present for item in news if isinstance(item, AddressNews) and not item.gone)
+        own = (present for present in added if present.address not in self._virtual)
+        return {self._links.name(present.index) for present in own if len(present.address) == 4}
 
     def _may_return(self, news: Sequence[News]) -> bool:
         """Return whether to delay the survey, because a lost local address may come back."""
@@ -388,14 +398,14 @@ class InterfaceMonitor(Component):
                 if names and _uses_any(runtime, names) and self._instances.is_master(key):
                     self._driver.event(key, ev.AnnouncementDue(occasion), now)
         self._driver.on_statuses(self.statuses(), now)
-        self._arm_holds()
+        self._arm_holds(now)
 
-    def _arm_holds(self) -> None:
-        """Set the timer for the next flapping link that may count as up again."""
+    def _arm_holds(self, now: float) -> None:
+        """Set the timer for the next link whose hold ends."""
         if self._hold_timer is not None:
             self._hold_timer.cancel()
             self._hold_timer = None
-        due = self._links.deadline()
+        due = self._links.deadline(now)
         if due < inf:
             self._hold_timer = self._loop.call_at(due, self._on_hold_over)
 
@@ -410,19 +420,23 @@ class InterfaceMonitor(Component):
     def _report_links(self, now: float) -> set[str]:
         """Report changes of interfaces; return the interfaces that came back."""
         back: set[str] = set()
+        flapping = self._links.flapping(now)
         for name in _interfaces(self._spec):
             view = self._links.view(name)
             link = self._links.link(name)
             word = view.word
-            if word == "down" and link is not None and link.running:
+            if name in flapping or (word == "down" and link is not None and link.running):
                 word = "held down"
             before = self._link_states.get(name)
             self._link_states[name] = word
             if before != word and (before is not None or word != "up"):
                 self._emit(vrrp_events.LinkChanged(name, word, view.flaps))
-                if word == "up":
-                    back.add(name)
-                    self._announcer.on_link_up(name, now)
+            if not view.well:
+                self._unusable.add(name)
+            elif name in self._unusable:
+                self._unusable.remove(name)
+                back.add(name)
+                self._announcer.on_link_up(name, now)
         return back
 
     def _with_new_mac(self) -> set[str]:

@@ -7,8 +7,8 @@ can remove what a killed router left.
 
 import contextlib
 import time
-from collections.abc import Iterable, Mapping
-from collections.abc import Set as AbstractSet
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
@@ -17,9 +17,10 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route, Rule
+from lvskeeper.daemon.router.addresses.own_addresses import ahead_of_own
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.runtime.saved_file import this_kernel, write_whole
-from lvskeeper.errors import OperatorError
+from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
@@ -31,7 +32,7 @@ from lvskeeper.kernel.netlink.rtnetlink_changes import (
     DeleteRule,
 )
 from lvskeeper.kernel.netlink.rtnetlink_codec import comparable
-from lvskeeper.kernel.network.secondaries import kept_secondaries
+from lvskeeper.kernel.network.secondaries import keeps_secondaries, kept_secondaries
 from lvskeeper.kernel.system.safe_paths import remove
 from lvskeeper.units import Address
 
@@ -149,19 +150,40 @@ class VipInstaller:
         )
         return self._apply(DeleteAddress(replace(address, device=renamed)) for address in addresses)
 
-    def remove_strays(self, virtual: Mapping[str, AbstractSet[Address]]) -> tuple[HeldAddress, ...]:
-        """Remove the addresses in *virtual*, by device, that no instance holds, and return them.
+    def move_behind_own(self, device: str, others: Collection[str]) -> Holdings:
+        """Add the addresses on *device* again that precede the machine's own; return them.
 
-        The prefix length does not matter: the machine answers neighbours for such an address
-        anyway.
+        The addresses of the owners *others* count as the machine's. One request does it all, so
+        connections stay open. Raises :class:`OperatorError`.
         """
-        held = self.addresses
-        strays = [
-            HeldAddress(address, prefix, device)
-            for device, addresses in virtual.items()
-            for address, prefix in self._links.present(device)
-            if address in addresses and address not in held
+        holdings = [held for owner, held in self._held.items() if owner not in others]
+        virtual = {
+            (held.address, held.prefix): held
+            for held in chain(*(held.addresses for held in holdings))
+            if held.device == device and len(held.address) == 4 and held.name not in self._foreign
+        }
+        present = [
+            found
+            for found in (self._client.addresses() if virtual else ())
+            if len(found.address) == 4 and self._links.name(found.index) == device
         ]
+        ahead = tuple(virtual[name] for name in ahead_of_own(present, virtual))
+        if not ahead:
+            return Holdings()
+        routes = tuple(chain(*(held.routes for held in self._held.values())))
+        with kept_secondaries([device]):
+            if not keeps_secondaries(device):
+                raise OperatorError(
+                    f"{ahead[0]} comes before the machine's own address, and cannot be moved",
+                    status=ExitStatus.KERNEL,
+                    hint=f"Set net.ipv4.conf.{device}.promote_secondaries=1, and restart.",
+                )
+            removals = map(DeleteAddress, reversed(ahead))
+            self._client.apply([*removals, *self._additions(Holdings(ahead, routes))])
+        return Holdings(ahead)
+
+    def remove_strays(self, strays: Sequence[HeldAddress]) -> tuple[HeldAddress, ...]:
+        """Remove *strays*, which no instance holds; return the ones that existed."""
         if not strays:
             return ()
         with kept_secondaries(self._endangered(map(DeleteAddress, strays))):

@@ -1,7 +1,7 @@
 """Manage what instances hold: install it, restore what other programs remove, and remove it."""
 
 import asyncio
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from itertools import chain
 from math import inf
 from pathlib import Path
@@ -11,6 +11,7 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Rule
+from lvskeeper.daemon.router.addresses.own_addresses import VirtualAddresses, devices_of, why_kept
 from lvskeeper.daemon.router.addresses.vip_installer import (
     AddressName,
     Holdings,
@@ -28,6 +29,7 @@ from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient, forbidden
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.problems import ProblemEvent
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address, format_duration
 
 STATIC: Final = "static"
@@ -64,8 +66,11 @@ class VipManager:
         self._refusals = VipRefusals()
         self._in_place: set[str] = set()
         """Owners whose addresses, routes and rules are installed and were reported."""
-        self._virtual: dict[str, set[Address]] = {}
-        """The virtual addresses by device, without the machine's own addresses."""
+        self._spec = RouterSpec()
+        self._virtual = VirtualAddresses(self._spec)
+        self._kept = ReportedProblems[ProblemView]()
+        self._unnoted: set[Address] = set()
+        """The kept strays, which the state file must list only once an instance holds them."""
         self._restored: dict[str, float] = {}
         self._waiting: dict[str, asyncio.TimerHandle] = {}
         """Timers of delayed restorations."""
@@ -76,16 +81,15 @@ class VipManager:
 
     @property
     def problems(self) -> Iterator[ProblemEvent]:
-        """The events for everything that the kernel currently refuses."""
-        return self._problems.current
+        """Everything that the kernel currently refuses, and the strays that stay."""
+        return chain(self._problems.current, self._kept.current)
 
     def prepare(self, spec: RouterSpec, *, first: bool) -> None:
         """Apply *spec*; the *first* time, remove what an earlier router left."""
-        possible, owned = self._possible(spec), _owned(spec)
-        self._virtual = _by_device(spec, owned)
+        self._spec, self._virtual = spec, VirtualAddresses(spec)
         if first:
-            self._clear(possible, owned)
-        self._note(possible, owned, devices_of(spec))
+            self._clear(self._possible(spec), self._virtual.owned | self._only_addresses())
+        self._note()
         self._set_fence(spec.fence)
         self._names = {STATIC: STATIC} | {
             str(config.spec.key): config.spec.name for config in spec.instances
@@ -114,9 +118,15 @@ class VipManager:
             (*spec.static_policies, *(rule for holdings in held for rule in holdings.rules)),
         )
 
-    def _note(self, possible: Holdings, owned: set[Address], devices: tuple[str, ...]) -> None:
+    def _only_addresses(self) -> set[Address]:
+        _, kept = self._virtual.strays(self._links, self._installer.addresses)
+        return {held.address for held in kept}
+
+    def _note(self) -> None:
+        spec, self._unnoted = self._spec, self._only_addresses()
+        owned = self._virtual.owned | self._unnoted
         try:
-            self._installer.note(possible, owned, devices)
+            self._installer.note(self._possible(spec), owned, devices_of(spec))
         except OSError as error:
             # Continue, because the state file only helps a later router to clean up.
             self._emit(
@@ -179,6 +189,8 @@ class VipManager:
         if not wanted and owner not in self._installer.held:
             return None
         result = self._installer.hold(owner, wanted, own=runtime.config.spec.owner)
+        if any(held.address in self._unnoted for held in wanted.addresses):
+            self._note()
         # The kernel reports a new IPv6 address late. Record the addresses, so that retry() does not
         # announce them again while they seem missing.
         self._tried[owner] = (
@@ -271,8 +283,11 @@ class VipManager:
 
         *added* has the netlink ports of the programs that added addresses recently.
         """
+        strays, kept = self._virtual.strays(self._links, self._installer.addresses)
+        for problem in self._kept.update(None, {str(held): why_kept(held) for held in kept}):
+            self._emit(UpkeepFailed(problem.text, problem.hint))
         try:
-            gone = self._installer.remove_strays(self._virtual)
+            gone = self._installer.remove_strays(strays)
         except OperatorError as error:
             self._emit(UpkeepFailed(error.message, error.hint))
             return
@@ -284,6 +299,15 @@ class VipManager:
                 if any(held.address == stray.address for held in runtime.config.addresses)
             )
             self._emit(vip_events.VipStray(instances, str(stray), by))
+
+    def keep_own_first(self, devices: Iterable[str]) -> None:
+        """Put the virtual addresses on *devices* behind the machine's own."""
+        for device in devices:
+            try:
+                if moved := self._installer.move_behind_own(device, {STATIC}):
+                    self._emit(vip_events.VipsReordered(str(moved)))
+            except OperatorError as error:
+                self._emit(UpkeepFailed(error.message, error.hint))
 
     # -- losses
 
@@ -459,30 +483,6 @@ class VipManager:
 
 def _holdings(config: InstanceConfig) -> Holdings:
     return Holdings(config.addresses, config.routes, config.policies)
-
-
-def devices_of(spec: RouterSpec) -> tuple[str, ...]:
-    """Return the names of the virtual devices of *spec*."""
-    own = (config.vmac.name for config in spec.instances if config.vmac)
-    others = (vmac.name for config in spec.instances for _, vmac in config.address_vmacs)
-    return tuple(dict.fromkeys((*own, *others)))
-
-
-def _owned(spec: RouterSpec) -> set[Address]:
-    """Return the addresses that the machine may have independently of VRRP."""
-    owners = (config for config in spec.instances if config.spec.owner)
-    addresses = chain(spec.static_addresses, *(config.addresses for config in owners))
-    return {held.address for held in addresses}
-
-
-def _by_device(spec: RouterSpec, owned: set[Address]) -> dict[str, set[Address]]:
-    """Return the virtual addresses of each device, including the interface of each instance."""
-    found: dict[str, set[Address]] = {}
-    for config in spec.instances:
-        for held in config.addresses:
-            for device in {held.device, config.spec.key.interface} - {""}:
-                found.setdefault(device, set()).add(held.address)
-    return {device: addresses - owned for device, addresses in found.items()}
 
 
 def _who(port: int) -> str:

@@ -1,6 +1,6 @@
 """The interfaces that VRRP depends on: whether they exist and are up, and their addresses."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from math import inf
 from typing import Final, final
@@ -23,7 +23,7 @@ class LinkView(Struct, frozen=True):
 
     present: bool
     well: bool
-    """Up, and not held down because it flaps."""
+    """Up for as long as the configuration demands."""
     flaps: int
 
     @property
@@ -105,9 +105,14 @@ class LinkTable:
         link = self.link(name)
         return link is not None and link.running
 
-    def deadline(self) -> float:
-        """Return when ``on_timer`` is due: when a link that flapped counts as up again."""
-        return min((tracker.deadline() for tracker in self._trackers.values()), default=inf)
+    def deadline(self, now: float) -> float:
+        """Return when the next link counts as up again, or no longer as flapping."""
+        times = (at for link in self._trackers.values() for at in (link.deadline(), link.stable_at))
+        return min((at for at in times if at > now), default=inf)
+
+    def flapping(self, now: float) -> set[str]:
+        """Return the links that are up, but have flapped too recently."""
+        return {name for name, tracker in self._trackers.items() if now < tracker.stable_at}
 
     def on_timer(self, now: float) -> None:
         """Count links as up if they were up for long enough."""
@@ -148,6 +153,10 @@ class LinkTable:
             for present in there.values()
         )
 
+    def addresses(self, device: str) -> Collection[PresentAddress]:
+        """Return the addresses of *device*."""
+        return self._addresses.get(self._by_name.get(device, 0), {}).values()
+
     def present(self, device: str) -> tuple[tuple[Address, int], ...]:
         """Return the addresses of *device* with their prefix lengths."""
         return tuple(self._addresses.get(self._by_name.get(device, 0), ()))
@@ -161,7 +170,7 @@ class LinkTable:
         """Return whether *device* has secondary IPv4 addresses, which go with their primary."""
         return any(
             len(present.address) == 4 and present.flags & IFA_F_SECONDARY
-            for present in self._addresses.get(self._by_name.get(device, 0), {}).values()
+            for present in self.addresses(device)
         )
 
     def forget(self, address: Address, prefix: int, device: str) -> None:
@@ -177,7 +186,7 @@ class LinkTable:
         """
         secondary = NO_ADDRESS
         size = 16 if family == 6 else 4
-        for present in self._addresses.get(self._by_name.get(device, 0), {}).values():
+        for present in self.addresses(device):
             address = present.address
             if len(address) != size or address in others or not present.usable:
                 continue

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import chain, cycle, filterfalse, islice, product
 from typing import Final, final
 
-from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS, is_in_network
+from lvskeeper.core.vrrp.links.link import MAX_NEIGHBOURS
 from lvskeeper.core.vrrp.links.sender import OTHER_WAYS
 from lvskeeper.core.vrrp.links.spec import family_of
 from lvskeeper.daemon.router.base.link_table import LinkTable
@@ -18,7 +18,7 @@ from lvskeeper.kernel.network.heartbeat_sockets import DatagramSocket, FrameSock
 from lvskeeper.kernel.network.ip_signs import Pinger, TrafficTap
 from lvskeeper.kernel.network.link_prober import LinkProber
 from lvskeeper.kernel.network.neighbour_table import recent_neighbours
-from lvskeeper.units import NO_ADDRESS, Address, is_link_local
+from lvskeeper.units import NO_ADDRESS, Address, is_in_network, is_link_local
 
 MAX_SURVEYED: Final = 8
 """Links whose neighbours one survey reads; more of them take turns."""

@@ -410,7 +410,7 @@ class VrrpDriver:
         if before is None or not before.addresses == result.advert.addresses == configured:
             for listener in self._listeners:
                 listener.on_other_addresses(runtime)
-        self.execute(self._election.on_advert(key, result.advert.priority), now)
+        self.execute(self._election.on_advert(key, result.source, result.advert.priority), now)
         self._pass_on(key, result, now)
 
     def _pass_on(self, key: InstanceKey, accepted: Accepted, now: float) -> None:

@@ -299,14 +299,14 @@ def test_a_link_that_flaps_waits_longer_each_time() -> None:
         assert link.status == FAILED
         assert link.deadline() == inf
         link.on_link(now + 1, up=True)
-        waits.append(0.0 if link.status == HEALTHY else link.deadline() - now - 1)
+        assert link.status == HEALTHY, "the order decides whether the wait counts"
+        waits.append(max(0.0, link.stable_at - now - 1))
         now += 5
     assert waits == [0, 1, 2, 4, 8, 16, 32, 60, 60]
     assert link.flaps == 8
-    link.on_timer(link.deadline())
-    assert link.status == HEALTHY
     link.on_link(now + 200, up=False)
     link.on_link(now + 201, up=True)
+    assert link.stable_at == -inf
     assert link.status == HEALTHY
 
 

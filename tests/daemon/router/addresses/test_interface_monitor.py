@@ -21,10 +21,11 @@ from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route
 from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.router.addresses import interface_monitor as guard_module
 from lvskeeper.daemon.router.addresses.interface_monitor import ADDRESS_LOSS_DELAY, InterfaceMonitor
+from lvskeeper.daemon.router.addresses.vip_installer import noted_holdings
 from lvskeeper.daemon.router.base.component import Shared
 from lvskeeper.daemon.router.vrrp.garp_sender import GarpSender
 from lvskeeper.daemon.router.vrrp.listener import Listener
@@ -32,10 +33,10 @@ from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacSpec
 from lvskeeper.kernel.netlink.channel import NETLINK_ROUTE, KernelSocket
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_monitor import RouteMonitor
-from lvskeeper.lab.netns import Namespace
+from lvskeeper.lab.netns import Namespace, set_sysctls
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.vips import VipRefused
+from lvskeeper.observe.events.vips import VipRefused, VipsReordered
 from lvskeeper.observe.events.vrrp import LinkChanged
 from lvskeeper.units import parse_address
 
@@ -263,8 +264,57 @@ async def test_a_flapping_link_counts_as_up_when_its_wait_is_over(
             it.host.ip(f"link set {DEVICE} up")
             if hold:
                 began = await reported("held down", flaps)
+                assert it.instances.state(one.spec.key) is not State.FAULT
                 assert await reported("up", flaps) - began == pytest.approx(hold, abs=0.2)
             await reported("up", flaps)
+
+
+def in_order(it: Router, device: str = DEVICE) -> list[str]:
+    return it.host.run(["ip", "-4", "-br", "address", "show", "dev", device]).stdout.split()[2:]
+
+
+@pytest.mark.parametrize("promotes", "01")
+@pytest.mark.parametrize("prefixes", [(24, 24), (32, 32), (24, 32)])
+async def test_an_own_address_that_returns_is_the_first_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, prefixes: tuple[int, int], promotes: str
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        monkeypatch.setattr(guard_module, "ADDRESS_LOSS_DELAY", 3600)
+        settings = (f"ipv4/conf/{name}/promote_secondaries" for name in ("all", DEVICE))
+        set_sysctls(it.host.name, dict.fromkeys(settings, promotes))
+        held = tuple(map(HeldAddress, (VIP, parse_address("192.0.2.101")), prefixes, [DEVICE] * 2))
+        route = Route(parse_address("198.51.100.0"), 24, device=DEVICE, source=VIP)
+        it.begin(replace(config(), addresses=held, routes=(route,), vmac=None))
+        await until(lambda: len(in_order(it)) == 3)
+        before = len(it.changes)
+        it.host.ip(f"address delete 192.0.2.1/24 dev {DEVICE}")
+        await until(lambda: len(in_order(it)) == 2)
+        default = f"default via 192.0.2.254 dev {DEVICE} src 192.0.2.1"
+        it.host.ip(f"address add 192.0.2.1/24 dev {DEVICE}", f"route add {default}")
+        await until(lambda: it.has_reported(VipsReordered))
+        first, *others = in_order(it)
+        assert (first, len(others), it.changes[before:]) == ("192.0.2.1/24", 2, [])
+        assert " src 192.0.2.1 " in it.host.run(["ip", "route", "get", "192.0.2.2"]).stdout
+        routes = it.host.run(["ip", "route"]).stdout
+        assert default in routes
+        assert "198.51.100.0/24" in routes
+
+
+async def test_a_start_leaves_an_interface_its_only_address(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        own = HeldAddress(HERE4, 24, DEVICE)
+        it.host.ip(f"address add 192.0.2.100/24 dev {DEVICE}")
+        spec = replace(config().spec, source=b"")
+        it.begin(
+            replace(config(), spec=spec, addresses=(own, replace(own, address=VIP)), vmac=None)
+        )
+        it.guard.upkeep(time.monotonic())
+        assert in_order(it) == ["192.0.2.1/24"]
+        (problem,) = it.guard.problems()
+        assert f"192.0.2.1/24 is the only address of {DEVICE}" in problem.text
+        assert own not in noted_holdings(tmp_path).addresses, "a cleanup would remove it"
 
 
 async def test_an_address_leaves_a_device_whose_new_name_is_not_known_yet(
