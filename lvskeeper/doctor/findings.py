@@ -13,6 +13,7 @@ from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.own_packets import OwnPackets
+from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.observe.views.director import StateSyncView
 from lvskeeper.units import Address, format_count
@@ -143,6 +144,7 @@ class Needs:
     """Errors about tracked scripts that cannot start."""
     director: DirectorSpec | None = None
     """The virtual servers, for the firewalls that they must pass."""
+    router: RouterSpec | None = None
     own_packets: tuple[OwnPackets, ...] = ()
     """What the directors send each other."""
     web: WebSpec | None = None

@@ -32,6 +32,8 @@ from lvskeeper.doctor.fast_path import fast_path
 from lvskeeper.doctor.findings import Finding, Grade, Needs, Place, Router, ok, problem, warning
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.kept_connections import kept_connections
+from lvskeeper.doctor.lips import refused_lips
+from lvskeeper.doctor.own_clients import own_clients
 from lvskeeper.doctor.programs import programs as ebpf_programs
 from lvskeeper.doctor.proxy_protocol import proxy_servers
 from lvskeeper.doctor.redispatch import redispatch
@@ -118,6 +120,7 @@ def needs_of(
         scripts=tuple(_scripts(director, router)),
         files=tuple(file.path for file in router.files) if router else (),
         director=director if virtuals else None,
+        router=router,
         behind=servers_behind(director),
     )
 
@@ -182,7 +185,7 @@ def examine(
         for net in (
             doctor_net.interfaces, doctor_net.reverse_paths, doctor_net.arp, doctor_net.ways,
             doctor_net.managers, virtual_addresses.services, virtual_addresses.peers,
-            virtual_addresses.silent,
+            virtual_addresses.silent, own_clients,
         ):  # fmt: skip
             found += net(needs, network)
         silent: set[Router] = set()
@@ -195,11 +198,14 @@ def examine(
         if listen > 0:
             found += clients_way(needs, network)
             found += proxy_servers(needs)
+            found += refused_lips(needs)
         found += of_routers
         found += doctor_bfd.neighbours(needs, listen)
         programs = doctor_net.programs_here()
         found += doctor_bfd.others(needs, programs)
         found += virtual_addresses.announced(needs, programs)
+        if "keepalived" not in programs and not another_daemon_runs():
+            found += virtual_addresses.only_addresses(needs, run_dir)
     except OperatorError as error:
         found.append(problem("network", error.message, f"({error.hint})" if error.hint else ""))
     found += (problem("VIPs", refusal) for refusal in needs.refused)

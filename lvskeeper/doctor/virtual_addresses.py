@@ -5,9 +5,12 @@ import subprocess
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
+from pathlib import Path
 from typing import Final
 
 from lvskeeper.core.ipvs.types import Forward
+from lvskeeper.daemon.planning.router_start import kept_addresses
+from lvskeeper.daemon.router.addresses.own_addresses import why_kept
 from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, sampled, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import FAR_AWAY, RouteClient, index_of, ways_out
@@ -63,6 +66,12 @@ def announced(needs: Needs, running: Collection[str]) -> Iterator[Finding]:
             "no router learns the virtual addresses with announce: no routing daemon runs here",
             "(start FRR or BIRD; conf/cluster has examples)",
         )
+
+
+def only_addresses(needs: Needs, run_dir: Path) -> Iterator[Finding]:
+    """Yield the virtual addresses that seem to be this machine's own; no VRRP daemon may run."""
+    for found in map(why_kept, kept_addresses(needs.router, run_dir) if needs.router else ()):
+        yield problem("VIPs", found.text, f"({found.hint})")
 
 
 def peers(needs: Needs, network: Network) -> Iterator[Finding]:

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.kernel_names import numbered
-from lvskeeper.units import format_address
+from lvskeeper.units import Address, format_address
 
 FAMILIES: Final = {4: ("ip", "ipv4_addr"), 16: ("ip6", "ipv6_addr")}
 """nft's words by the length of an address; the names of the sets end with that length."""
@@ -51,9 +51,14 @@ OF_HEADERS: Final = Proof("lvskeeper_headers", _HAS_HEADER, refuses=True)
 OF_TOA: Final = Proof("lvskeeper_toa", _HAS_TOA, refuses=False)
 
 
-def table_text(proof: Proof, servers: Mapping[DestKey, bool]) -> str:
-    """Return the table for the *servers* mapped to true; port 0 means all ports not listed."""
-    lines = [line for size in FAMILIES for line in _of_family(proof, servers, size)]
+def table_text(
+    proof: Proof, servers: Mapping[DestKey, bool], lips: Collection[Address] = ()
+) -> str:
+    """Return the table for the *servers* mapped to true; port 0 means all ports not listed.
+
+    A proof that refuses nothing concerns only the connections from *lips*.
+    """
+    lines = [line for size in FAMILIES for line in _of_family(proof, servers, lips, size)]
     # A server on this machine answers at `output`. Both chains run after conntrack and before NAT.
     hooks = ("prerouting", "output") if proof.refuses else ("prerouting",)
     lines += (
@@ -65,15 +70,18 @@ def table_text(proof: Proof, servers: Mapping[DestKey, bool]) -> str:
     return "\n".join((f"table inet {numbered(proof.table)} {{", *lines, "}\n"))
 
 
-def _of_family(proof: Proof, servers: Mapping[DestKey, bool], size: int) -> list[str]:
+def _of_family(
+    proof: Proof, servers: Mapping[DestKey, bool], lips: Collection[Address], size: int
+) -> list[str]:
     family, kind = FAMILIES[size]
     pair, server = f"{kind} . inet_service", f"{family} saddr . tcp sport"
     own = {key: wanted for key, wanted in servers.items() if len(key.address) == size}
     counting = "size 131072; flags dynamic,timeout; timeout 1m;"
     # Checks and other direct connections to the real server need no stamp.
     to_service = f"meta l4proto tcp ct original {family} daddr"
+    from_no_lip = "ct status & snat == 0 accept", f"{family} daddr != @lips{size} accept"
     finding = [
-        *([] if proof.refuses else ["ct status & snat == 0 accept"]),
+        *(() if proof.refuses else from_no_lip),
         f"{server} @plain{size} accept",
         (
             f"{server} @ports{size} {to_service} . ct original proto-dst != @ports{size} "
@@ -92,6 +100,7 @@ def _of_family(proof: Proof, servers: Mapping[DestKey, bool], size: int) -> list
         _set(f"ports{size}", pair, [key for key in own if own[key] and key.port]),
         _set(f"plain{size}", pair, [key for key in own if not own[key] and key.port]),
         _set(f"whole{size}", kind, [key for key in own if own[key] and not key.port]),
+        _set(f"lips{size}", kind, [DestKey(lip, 0) for lip in sorted(lips) if len(lip) == size]),
         *(f"set {name}{size} {{ type {pair}; {counting} }}" for name in (PASSED, FAILED)),
         f"chain judge{size} {{ {'; '.join(judging)}; }}",
         f"chain from{size} {{ {'; '.join(finding)}; }}",

@@ -25,6 +25,7 @@ from lvskeeper.core.fullnat.nft_parts import (
     CONTAINERS,
     FAMILY,
     PLAIN,
+    SOURCE_NAT_PRIORITY,
     SWITCH,
     TABLE,
     Chain,
@@ -35,6 +36,7 @@ from lvskeeper.core.fullnat.nft_parts import (
     removal,
 )
 from lvskeeper.core.fullnat.one_way import OneWay
+from lvskeeper.core.fullnat.own_clients import OwnClients
 from lvskeeper.core.fullnat.pools import LAST_PORT, Pool
 from lvskeeper.core.fullnat.shared_machine import SharedMachine
 from lvskeeper.core.fullnat.synproxy import Cookies
@@ -50,12 +52,6 @@ HASH_SEED: Final = 0x5EED0001
 
 Without it nft chooses a random seed whenever rules load. A connection whose conntrack entry is lost
 (a flush, a fail-over to the second director) would then get another LIP and be reset.
-"""
-
-HOOK_PRIORITY: Final = 90
-"""Ten before ``srcnat``, because the first source translation wins.
-
-The LIP must win over a masquerade rule of the machine's own firewall at the usual priority.
 """
 
 MAPS: Final = ("mark4", "port4", "any4", "mark6", "port6", "any6")
@@ -125,6 +121,7 @@ class Ruleset(Struct, frozen=True):
     shared: SharedMachine = field(default_factory=SharedMachine)
     needs_conntrack: bool = False
     """eBPF programs or conntrackd need conntrack, which works only while some rule uses it."""
+    own_clients: OwnClients = field(default_factory=OwnClients)
 
     def __post_init__(self) -> None:
         named = {pool.name: pool for pool in self.pools}
@@ -159,11 +156,11 @@ class Ruleset(Struct, frozen=True):
         found = {slot_of(key): source.chain(key.family) for key, source in self.services.items()}
         found |= self.cookies.elements() | self.defences.elements()
         found |= self.hold.elements() | self.one_way.elements()
-        return found | self.shared.elements()
+        return found | self.shared.elements() | self.own_clients.elements()
 
     def containers(self) -> tuple[Container, ...]:
         """Return all maps and sets."""
-        translating = tuple(CONTAINERS[name] for name in MAPS)
+        translating = tuple(CONTAINERS[name] for name in MAPS) + self.own_clients.containers()
         parts = (self.cookies, self.defences, self.hold, self.one_way, self.shared)
         return (*translating, *(container for part in parts for container in part.containers()))
 
@@ -177,6 +174,7 @@ class Ruleset(Struct, frozen=True):
             *self.hold.chains(),
             *self.one_way.chains(),
             *self.shared.chains(),
+            *self.own_clients.chains(),
             *((_DISARM,) if self.strips_toa else ()),
         )
 
@@ -317,7 +315,7 @@ def _base_rules(family: str, daddr: str, digit: str) -> tuple[Rule, Rule, Rule]:
 _POSTROUTING: Final = Chain(
     _BASE_CHAIN,
     (*_base_rules("ipv4", "ip", "4"), *_base_rules("ipv6", "ip6", "6")),
-    f"nat postrouting {HOOK_PRIORITY}",
+    f"nat postrouting {SOURCE_NAT_PRIORITY}",
 )
 # With DR the packet still has the VIP as destination, and the server replies directly to the
 # client. Replies to a LIP would arrive here with one of this host's addresses as source, and the

@@ -4,6 +4,9 @@ The active director sends part of the packets to the other machine, at the virtu
 there has the same service, and would distribute them again. So packets with the MAC address of
 another real server get a mark, and IPVS has a service for this mark whose only server is this
 machine.
+
+Its own programs get that mark too. They connect from the virtual address, so every other server
+would send the reply to itself.
 """
 
 from collections.abc import Iterator
@@ -47,8 +50,8 @@ class SharedMachine(Struct, frozen=True):
         return tuple(CONTAINERS[name] for name in (FELLOW_MACS, *names)) if self.used else ()
 
     def chains(self) -> tuple[Chain, ...]:
-        """Return the chain."""
-        return (_CHAIN,) if self.used else ()
+        """Return the chains."""
+        return (_CHAIN, _OWN_CHAIN) if self.used else ()
 
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the sets."""
@@ -76,6 +79,16 @@ def _mark(family: str, digit: str) -> Iterator[Rule]:
         yield Rule(text, (f"@{FELLOW_MACS}", f"@{name}{digit}"))
 
 
+def _mark_own(family: str, digit: str) -> Iterator[Rule]:
+    for port, name in ((" . th dport", f"@own_port{digit}"), ("", f"@own_any{digit}")):
+        ends = " ".join(f"meta l4proto . {family} {end}{port} {name}" for end in ("saddr", "daddr"))
+        text = f"oif lo meta l4proto {{ tcp, udp, sctp }} {ends} meta mark set {FELLOW_MARK:#x}"
+        yield Rule(text, (name, name))
+
+
+_OWN_CHAIN: Final = Chain(
+    "own_programs", (*_mark_own("ip", "4"), *_mark_own("ip6", "6")), "filter output -150"
+)
 _CHAIN: Final = Chain(
     "fellows",
     (_learn("ip", "4"), _learn("ip6", "6"), *_mark("ip", "4"), *_mark("ip6", "6")),

@@ -65,7 +65,7 @@ from lvskeeper.daemon.specs.director import (
     XdpMode,
 )
 from lvskeeper.daemon.specs.director_message import Addresses, DirectorMessage
-from lvskeeper.units import NO_ADDRESS
+from lvskeeper.units import NO_ADDRESS, Address
 
 PERSISTENCE_TIMEOUT: Final = 360
 """Seconds. Persistence timeout if the configuration sets a granularity but no timeout."""
@@ -141,10 +141,11 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
     if len(set(names)) != len(names):
         twice = {name for name in names if names.count(name) > 1}
         raise ValueError(f"two virtual servers are both called {', '.join(sorted(twice))}")
+    moving = config.moving_addresses
     spec = DirectorSpec(
         router_id=defs.router_id,
         virtual_servers=virtual_servers,
-        pools=tuple(_pool(group) for group in config.local_address_groups),
+        pools=tuple(_pool(group, moving) for group in config.local_address_groups),
         manage_sysctls=defs.lvs_manage_sysctls,
         sysctls=tuple(defs.ipvs_sysctls.items()),
         timeouts=_timeouts(defs.lvs_timeouts),
@@ -152,7 +153,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         syn_proxy_xdp=XdpMode(defs.syn_proxy_xdp),
         sync=(_sync(config.vrrp) if config.vrrp else None) or _implied_sync(config),
         state_sync=_state_sync(config),
-        moving=tuple(sorted(config.moving_addresses)) if config.state_sync else (),
+        moving=tuple(sorted(moving)) if config.state_sync else (),
         expires_templates=config.expires_templates,
         shares_orders=config.cluster is not None and config.cluster.share_orders,
         keep_on_stop=defs.lvs_keep_on_stop,
@@ -256,13 +257,13 @@ def _sync(vrrp: VrrpConfig) -> SyncSpec | None:
     return None
 
 
-def _pool(group: LocalAddressGroup) -> PoolSpec:
+def _pool(group: LocalAddressGroup, moving: set[Address]) -> PoolSpec:
     addresses = {
         address: LocalAddressSpec(address, entry.device)
         for entry in group.addresses
         for address in expand(entry.address, entry.count)
     }
-    return PoolSpec(group.name, tuple(addresses.values()))
+    return PoolSpec(group.name, tuple(addresses.values()), not moving.isdisjoint(addresses))
 
 
 def _keys(server: VirtualServer, members: Iterable[GroupMember]) -> Iterator[ServiceKey]:

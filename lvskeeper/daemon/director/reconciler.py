@@ -23,7 +23,6 @@ from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wante
 from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component
-from lvskeeper.daemon.director.base.desired_addresses import direct_servers
 from lvskeeper.daemon.director.base.shared_machine import own_entries
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, needs_ipvs
 from lvskeeper.daemon.director.base.steps import Steps
@@ -37,6 +36,7 @@ from lvskeeper.daemon.director.programs.proxy_headers import ProxyHeaders
 from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.programs.vip_checks import VipChecks
 from lvskeeper.daemon.director.redispatch.handshakes import Handshakes
+from lvskeeper.daemon.director.redispatch.refused_lips import RefusedLips
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
 from lvskeeper.daemon.director.rules.hold_hooks import HoldHooks
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
@@ -70,6 +70,7 @@ from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.netlink.rtnetlink import machine_addresses
 from lvskeeper.kernel.nft import vip_firewall
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
 from lvskeeper.observe.events import catalogue as events
@@ -156,7 +157,10 @@ class Reconciler:
         self._fast_path = FastPath(self)
         self._cookies = ServiceCookies(self, self.nft_ruleset)
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
-        handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
+        lips = RefusedLips(self, self.virtual_servers)
+        handshakes = Handshakes(
+            self, self.virtual_servers, self.health, self.flush, lips.on_failed_client
+        )
         self._ipvs_sync = IpvsSync(self)
         self._renewals = [IpvsRenewal(self, self._ipvs_sync, protocol) for protocol in Protocol]
         self.young = YoungConnections(self, self._may_delay_copies, self._may_hide_connections)
@@ -182,6 +186,7 @@ class Reconciler:
             self._cookies,
             self._client_resets,
             handshakes,
+            lips,
             agents,
             LipUsageMonitor(
                 self, lambda: self.state_sync.is_backup or self._second_master.frees_ports
@@ -272,10 +277,7 @@ class Reconciler:
         return outcome
 
     async def _prepare_ruleset(self, spec: DirectorSpec) -> None:
-        direct = direct_servers(spec)
-        if direct:
-            await self.host.refresh()
-        self.nft_ruleset.own = frozenset(filter(self.host.has, direct))
+        self.nft_ruleset.own = await asyncio.to_thread(machine_addresses)
         await self.nft_ruleset.prepare(spec)
 
     async def _add_before_table(self, spec: DirectorSpec, table: IpvsTable) -> None:

@@ -17,12 +17,7 @@ from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.core.ipvs.overrides import Orders
 from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.director.access.access_table import policy_of, read_names
-from lvskeeper.daemon.director.base.desired_addresses import (
-    bound_vips,
-    direct_servers,
-    placed_lips,
-    unwanted_lips,
-)
+from lvskeeper.daemon.director.base.desired_addresses import bound_vips, placed_lips, unwanted_lips
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
@@ -47,6 +42,7 @@ from lvskeeper.daemon.planning.programs import Working, program_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.netlink.rtnetlink import machine_addresses
 from lvskeeper.kernel.network.addresses import PlacedAddress, read_network
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.units import Address, format_address
@@ -102,7 +98,7 @@ def plan(
             if not pool.is_served:
                 awaited += _unannounced(virtual)
     present = _present(spec, owned)
-    own = {address for address, _ in present}
+    own = machine_addresses()
     changes = list(_addresses(spec, owned, present))
     if not client.traits.native_fullnat:
         changes += _ruleset(spec, _served(spec, known), own)
@@ -129,7 +125,7 @@ def _present(spec: DirectorSpec, owned: OwnedState) -> frozenset[PlacedAddress]:
     """Return the addresses of this machine; empty if the daemon does not need any of them."""
     placed = placed_lips(spec.pools)
     bound = any(virtual.vip_device for virtual in spec.virtual_servers)
-    if not (placed or bound or direct_servers(spec) or owned.addresses or owned.vips):
+    if not (placed or bound or owned.addresses or owned.vips):
         return frozenset()
     return frozenset(asyncio.run(read_network()).placed())
 

@@ -38,6 +38,8 @@ class PoolSpec(Struct, frozen=True, omit_defaults=True):
 
     name: str
     addresses: tuple[LocalAddressSpec, ...]
+    moves: bool = False
+    """Whether VRRP moves any of them, so that a backup cannot use them."""
 
 
 @final

@@ -84,6 +84,13 @@ def status_filter(status: int, mask: int) -> bytes:
     return attribute(ENTRY_STATUS, status.to_bytes(4)) + attribute(STATUS_MASK, mask.to_bytes(4))
 
 
+def protocol_filter(protocol: Protocol) -> bytes:
+    """Return a filter for a dump; before Linux 5.8 the kernel ignores it."""
+    number = attribute(TUPLE_PROTOCOL | NESTED, attribute(PROTOCOL_NUMBER, bytes((protocol,))))
+    flags = attribute(FILTER_ORIGINAL_FLAGS, pack("=I", FILTER_PROTOCOL))
+    return attribute(TUPLE_ORIGINAL | NESTED, number) + attribute(FILTER | NESTED, flags)
+
+
 WITH_DESTINATION_NAT: Final = status_filter(DESTINATION_NAT, DESTINATION_NAT)
 
 
@@ -222,10 +229,7 @@ class ConntrackClient:
 
     def translated(self, protocol: Protocol, *, only_copies: bool) -> Iterator[Translated]:
         """Yield the translated entries, except unfinished handshakes. It walks the whole table."""
-        number = attribute(TUPLE_PROTOCOL | NESTED, attribute(PROTOCOL_NUMBER, bytes((protocol,))))
-        flags = attribute(FILTER_ORIGINAL_FLAGS, pack("=I", FILTER_PROTOCOL))
-        only = attribute(TUPLE_ORIGINAL | NESTED, number) + attribute(FILTER | NESTED, flags)
-        only += WITH_DESTINATION_NAT if only_copies else b""
+        only = protocol_filter(protocol) + (WITH_DESTINATION_NAT if only_copies else b"")
         try:
             for family in Family:
                 for found in self.dump(only, family):

@@ -132,6 +132,12 @@ def own_addresses(addresses: Iterable[Address]) -> frozenset[Address]:
     return frozenset(address for address, way in ways_out(addresses).items() if way == LOOPBACK)
 
 
+def machine_addresses() -> frozenset[Address]:
+    """Return the addresses of all interfaces. Raises :class:`OperatorError`."""
+    with RouteClient() as client:
+        return frozenset(present.address for present in client.addresses())
+
+
 def is_own_address(address: Address) -> bool:
     """Return whether this machine has *address*. Raises :class:`OperatorError`."""
     return bool(own_addresses({address}))

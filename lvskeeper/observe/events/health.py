@@ -244,6 +244,33 @@ class RealServerReplies(Event, frozen=True):
 
 
 @final
+class LipsRefused(Event, frozen=True):
+    """A real server answers the director's own address, but refuses or ignores its LIPs.
+
+    FULLNAT clients come from the LIPs, so they fail. The server stays in service.
+    """
+
+    NAME: ClassVar = "lips_refused"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = (
+        "Admit the LIPs in the firewall of the real server. If it admits them, check its route to "
+        "them, and that no other machine has them."
+    )
+    real_server: Annotated[str, "the real server"]
+    lips: Annotated[str, "the LIPs that fail"]
+    reason: Annotated[str, "the error of their probes"]
+
+
+@final
+class LipsCleared(Event, frozen=True):
+    """A real server accepts the LIPs again, or is down, or the LIPs have left this director."""
+
+    NAME: ClassVar = "lips_cleared"
+    LEVEL: ClassVar = Level.NOTICE
+    real_server: Annotated[str, "the real server"]
+
+
+@final
 class VirtualServerSilent(Event, frozen=True):
     """No client of a virtual server gets a reply: all its real servers with clients are silent."""
 

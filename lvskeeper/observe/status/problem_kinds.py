@@ -111,6 +111,10 @@ class ProblemKind(_Facts, Enum):
     FIREWALL = Cost.OUTAGE, "Clients get no answer.", _DOCTOR, "KernelMismatch", True
     SERVICE_DOWN = Cost.OUTAGE, "No real server gets its clients.", _SERVICE, "VirtualServerDown"
     SERVICE_SILENT = Cost.OUTAGE, "Clients get no answer.", _DOCTOR, "VirtualServerSilent"
+    LIPS_REFUSED = (
+        Cost.OUTAGE, "Clients that get such a LIP and server fail, although the checks pass.",
+        _DOCTOR,
+    )  # fmt: skip
     QUORUM_LOST = Cost.RISK, "Too few real servers have all its clients.", _SERVICE, "QuorumLost"
     SERVICE_IN_DOUBT = Cost.RISK, "Some or all of its clients may get no answer.", _SERVICE
     SYN_FLOOD = (

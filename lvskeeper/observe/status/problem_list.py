@@ -19,6 +19,7 @@ from lvskeeper.observe.status.text_nodes import describe
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.views.director import (
     ADVERTS,
+    LIPS,
     NOTIFY,
     SILENT_LINK,
     IpvsProcessView,
@@ -44,6 +45,7 @@ _NOT_UP: Final = {
 _BY_KEYWORD: Final = {
     SILENT_LINK: Kind.SILENT_LINK,
     ADVERTS: Kind.ADVERTS_MISSING,
+    LIPS: Kind.LIPS_REFUSED,
     NOTIFY: Kind.NOTIFY_FAILED,
 }
 _HEALTH_TESTS: Final = frozenset(

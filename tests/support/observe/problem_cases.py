@@ -172,6 +172,7 @@ def cases():
         Kind.FIREWALL: with_addresses(with_director(master, blocking=(rule,)), *VIPS),
         Kind.SERVICE_DOWN: after(all_servers_fail),
         Kind.SERVICE_SILENT: with_service(master, silent=True),
+        Kind.LIPS_REFUSED: with_director(master, refusals=refusal(keyword=ipvs.LIPS)),
         Kind.QUORUM_LOST: with_service(master, quorum=False),
         Kind.SERVICE_IN_DOUBT: with_server(master, silent="it sends no reply"),
         Kind.SYN_FLOOD: with_service(

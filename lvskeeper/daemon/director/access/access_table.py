@@ -11,6 +11,7 @@ from lvskeeper.core.access.policy import Gate, Policy
 from lvskeeper.core.access.rules import TABLE, Present, Table
 from lvskeeper.core.access.spec import Networks
 from lvskeeper.core.fullnat.nft_parts import removal
+from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.director.base.desired_ipvs import uses_fullnat
 from lvskeeper.daemon.director.base.desired_ruleset import (
     counts_by_conntrack,
@@ -37,7 +38,7 @@ MAX_CHECK_INTERVAL: Final = 20.0
 
 
 def policy_of(spec: DirectorSpec, own: frozenset[Address] = frozenset()) -> Policy:
-    """Return the access rules of *spec*; *own* are the real servers that are this machine."""
+    """Return the access rules of *spec*; *own* are the addresses of this machine."""
     gates = tuple(
         Gate(
             virtual.name,
@@ -53,7 +54,9 @@ def policy_of(spec: DirectorSpec, own: frozenset[Address] = frozenset()) -> Poli
         key for virtual in spec.virtual_servers if virtual.access is None for key in virtual.keys
     )
     trusted = set(spec.peers)
-    if own:  # the other real servers are directors too, and check this one at the virtual address
+    servers = (server for virtual in spec.virtual_servers for server in virtual.servers)
+    if any(server.address in own and server.forward is Forward.DR for server in servers):
+        # The other real servers are directors too, and check this one at the virtual address.
         trusted.update(
             server.address for virtual in spec.virtual_servers for server in virtual.servers
         )

@@ -9,7 +9,7 @@ from typing import Final, Literal, TypeAlias, final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import LocalAddressSpec
-from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.kernel.netlink.rtnetlink import machine_addresses
 from lvskeeper.kernel.network.addresses import (
     AddressMonitor,
     AddressOutcome,
@@ -106,8 +106,8 @@ class OutsideAddresses:
 
 
 def _read_outside() -> frozenset[Address]:
-    with outside_ipvs(), RouteClient() as client:
-        return frozenset(present.address for present in client.addresses())
+    with outside_ipvs():
+        return machine_addresses()
 
 
 @final

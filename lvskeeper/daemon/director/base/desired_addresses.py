@@ -4,10 +4,8 @@ from collections.abc import Collection, Iterable
 from collections.abc import Set as AbstractSet
 from typing import NamedTuple, final
 
-from lvskeeper.core.ipvs.types import Forward
-from lvskeeper.daemon.specs.director import DirectorSpec, PoolSpec, VirtualServerSpec
+from lvskeeper.daemon.specs.director import PoolSpec, VirtualServerSpec
 from lvskeeper.kernel.network.addresses import PlacedAddress
-from lvskeeper.units import Address
 
 
 @final
@@ -41,13 +39,3 @@ def bound_vips(virtual: VirtualServerSpec, *, served: bool) -> tuple[PlacedAddre
     if not (virtual.vip_device and served):
         return ()
     return tuple((address, virtual.vip_device) for address in virtual.addresses)
-
-
-def direct_servers(spec: DirectorSpec) -> set[Address]:
-    """Return the addresses of the real servers with DR; this machine may be one of them."""
-    return {
-        server.address
-        for virtual in spec.virtual_servers
-        for server in virtual.servers
-        if server.forward is Forward.DR
-    }

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from lvskeeper.core.fullnat.defence import Defences
 from lvskeeper.core.fullnat.nft_parts import is_tcp
 from lvskeeper.core.fullnat.one_way import OneWay
+from lvskeeper.core.fullnat.own_clients import OwnClients
 from lvskeeper.core.fullnat.pools import Pool
 from lvskeeper.core.fullnat.ruleset import KEEP, Ruleset, Source, covering, expected_content
 from lvskeeper.core.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
@@ -83,6 +84,7 @@ def ruleset_of(
         strips_toa=any(server.toa for server in servers),
         shared=shared_machine(spec, own),
         needs_conntrack=needs_entries,
+        own_clients=_own_clients(spec, own),
     )
 
 
@@ -124,6 +126,7 @@ def union(old: Ruleset, new: Ruleset) -> Ruleset:
         strips_toa=old.strips_toa or new.strips_toa,
         shared=new.shared,
         needs_conntrack=old.needs_conntrack or new.needs_conntrack,
+        own_clients=old.own_clients | new.own_clients,
     )
 
 
@@ -182,6 +185,23 @@ def _defences(spec: DirectorSpec, every: list[ServiceKey]) -> Defences:
     if not (strays or closed or udp or fragments):
         return Defences()
     return Defences.of(every, strays=strays, closed=closed, udp=udp, fragments=fragments)
+
+
+def _replying_to_master(spec: DirectorSpec) -> Iterator[VirtualServerSpec]:
+    """Yield the virtual servers for which a backup's own programs need :class:`OwnClients`."""
+    moving = {pool.name for pool in spec.pools if pool.moves}
+    for virtual in spec.virtual_servers:
+        if virtual.pool in moving if uses_fullnat(virtual) else virtual.sends_headers:
+            yield virtual
+
+
+def _own_clients(spec: DirectorSpec, own: AbstractSet[Address]) -> OwnClients:
+    virtuals = [*_replying_to_master(spec)]
+    servers = (server.address for virtual in virtuals for server in virtual.servers)
+    return OwnClients(
+        frozenset(key for virtual in virtuals for key in virtual.keys if not key.fwmark),
+        frozenset(filter(own.__contains__, servers)),
+    )
 
 
 def _one_way(spec: DirectorSpec, every: list[ServiceKey]) -> OneWay:

@@ -38,6 +38,7 @@ class ProvenPrograms(AttachedPrograms[P]):
         super().__init__(director)
         self._table = SmallTable(self.PROOF.table, f"count handshakes for {self._object.keyword}")
         self._counted: Mapping[DestKey, bool] = {}
+        self._lips: frozenset[Address] = frozenset()
         self._bypasses = Bypasses()
         self._failing: dict[DestKey, ProblemView] = {}
         """The cause for each server."""
@@ -78,12 +79,14 @@ class ProvenPrograms(AttachedPrograms[P]):
         """Return the servers that are known to fail even before a client has tried them."""
         return {}
 
-    async def _count(self, servers: Mapping[DestKey, bool]) -> None:
+    async def _count(
+        self, servers: Mapping[DestKey, bool], lips: frozenset[Address] = frozenset()
+    ) -> None:
         """Count the handshakes of *servers* from now on."""
-        if servers != self._counted:
-            text = await asyncio.to_thread(table_text, self.PROOF, servers) if servers else ""
+        if (servers, lips) != (self._counted, self._lips):
+            text = await asyncio.to_thread(table_text, self.PROOF, servers, lips) if servers else ""
             await asyncio.to_thread(self._table.write, text)
-            self._counted, self._bypasses = servers, Bypasses()
+            self._counted, self._lips, self._bypasses = servers, lips, Bypasses()
 
     async def _poll(self) -> None:
         if self._counted:

@@ -65,7 +65,8 @@ class ToaPrograms(ProvenPrograms[DirectorPrograms]):
                 for server in virtual.servers
                 for key in virtual.keys
                 if server.toa
-            }
+            },
+            wanted.local,
         )
 
     @override

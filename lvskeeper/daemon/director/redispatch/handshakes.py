@@ -47,9 +47,11 @@ class Handshakes(Component):
         virtual_servers: VirtualServers,
         health: HealthLoop,
         flush: Callable[[], Awaitable[None]],
+        on_refusal: Callable[[DestKey], None],
     ) -> None:
         """*flush* applies the changes of *virtual_servers* to the kernel."""
         super().__init__(director)
+        self._report_refusal = on_refusal
         self._health = health
         self._probing = Probing(director, virtual_servers, health)
         self._redispatcher = Redispatcher(director.emit, virtual_servers, self._probing, flush)
@@ -93,6 +95,7 @@ class Handshakes(Component):
 
     def _on_refusal(self, address: Address, port: int) -> None:
         self._probing.on_refusal(DestKey(address, port))
+        self._report_refusal(DestKey(address, port))
 
     @override
     def jobs(self) -> Iterator[Job]:

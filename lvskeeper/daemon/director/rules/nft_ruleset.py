@@ -71,7 +71,7 @@ class NftRuleset:
         self.tracked = False
         """Whether firewalls may filter packets of IPVS by conntrack state."""
         self.own: frozenset[Address] = frozenset()
-        """The real servers that are this machine itself."""
+        """The addresses of this machine, which may be a real server itself."""
         self._nft: Nft | None = None
         self._lock = asyncio.Lock()
         self._ruleset_guard = RulesetGuard()

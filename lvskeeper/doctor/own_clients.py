@@ -1,0 +1,59 @@
+"""Which machines of the site cannot be clients of a virtual server, because of how IPVS works."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import Final
+
+from lvskeeper.core.ipvs.types import Forward
+from lvskeeper.daemon.director.programs.proxy_headers import ON_DIRECTOR
+from lvskeeper.daemon.specs.director import VirtualServerSpec
+from lvskeeper.doctor.findings import Finding, Grade, Needs
+from lvskeeper.kernel.network.addresses import Network
+from lvskeeper.kernel.system.sysctls import strict_filter
+from lvskeeper.observe.status.text_table import in_words
+from lvskeeper.units import Address
+
+_USE_FULLNAT: Final = "if they need it, use lb_kind FNAT"
+
+
+def own_clients(needs: Needs, network: Network) -> Iterator[Finding]:
+    """Yield the limits of each forwarding method. Most are no fault: few sites meet them."""
+    own = {present.address for present in network.addresses if not present.scope}
+    strict = {place.address: place.device for place in needs.probes if strict_filter(place.device)}
+    found: defaultdict[tuple[Grade, str, str], list[str]] = defaultdict(list)
+    for virtual in needs.director.virtual_servers if needs.director else ():
+        for limit in _limits(virtual, own, strict, is_pair=bool(needs.routers)):
+            found[limit].append(virtual.name)
+    for (grade, text, advice), names in found.items():
+        yield Finding("clients", grade, f"{in_words(names)}: {text}", f"({advice})")
+
+
+def _limits(
+    virtual: VirtualServerSpec, own: set[Address], strict: dict[Address, str], *, is_pair: bool
+) -> Iterator[tuple[Grade, str, str]]:
+    methods = {server.forward for server in virtual.real_servers}
+    local = [server for server in virtual.real_servers if server.address in own]
+    if any(server.proxy_protocol for server in local):
+        yield Grade.PROBLEM, f"proxy_protocol cannot work: {ON_DIRECTOR.text}", ON_DIRECTOR.hint
+    if Forward.DR in methods and local:
+        yield Grade.OK, "programs on a real server reach only that server itself", _USE_FULLNAT
+    elif methods & {Forward.DR, Forward.TUN}:
+        text = "for other machines; programs on the master get no answer, and those on a real "
+        yield Grade.OK, f"{text}server reach only that server itself", _USE_FULLNAT
+    if Forward.NAT not in methods:
+        return
+    if local and is_pair and len(local) < len(virtual.real_servers):
+        text = "while this real server is a backup, its replies with NAT do not pass the master"
+        yield Grade.WARNING, text, "use lb_kind FNAT or DR"
+        return
+    yield (
+        Grade.OK,
+        "for other networks; programs beside the real servers get no answer",
+        _USE_FULLNAT,
+    )
+    for device in sorted(
+        {strict[vip] for vip in virtual.addresses if len(vip) == 4 and vip in strict}
+    ):
+        if not virtual.sends_headers:
+            text = f"programs on a backup get no answer while rp_filter of {device} is strict"
+            yield Grade.OK, text, f"if they need it, set net.ipv4.conf.{device}.rp_filter=2"
