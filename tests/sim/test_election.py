@@ -88,6 +88,17 @@ def test_a_reason_against_a_director_counts_only_while_its_peer_can_serve(weight
     assert outcome.outage < 4
 
 
+@pytest.mark.parametrize("weight", ["2", "-20"])
+def test_a_mute_master_yields_to_a_peer_that_is_further_below_it_than_its_weight(weight):
+    assert [it.name for it in play(Setup(weight=weight), "sends_no_adverts@a").site.holders] == [
+        "b"
+    ]
+
+
+def test_a_mute_director_stays_out_of_a_handover_between_two_others():
+    assert not verdict(Setup((150, 130, 110)), "handover@b sends_no_adverts@a")
+
+
 def test_the_manual_names_each_limit():
     manual = " ".join((ROOT / "docs/pair.md").read_text().split())
     assert [name for name in LIMITS if f"| {name} |" not in manual] == []

@@ -262,10 +262,11 @@ class Election:
     def on_advert(self, key: InstanceKey, source: Address, priority: int) -> list[out.Effect]:
         """Handle an advert before the instance does; a repeated one only if that cannot send."""
         instance, seat = self._router.instances[key], self._seats[key]
-        seat.stays = False
-        if priority:
-            seat.other_master.on_advert(source, priority)
-        if not priority or key not in self._mute:
+        if not priority:
+            return []
+        seat.other_master.on_advert(source, priority)
+        has_stayed, seat.stays = seat.stays, False
+        if key not in self._mute:
             return []
         # The other master gets no adverts from here and will never yield, so this one must.
         # That is only a preference: perhaps no other director can serve.
@@ -274,7 +275,8 @@ class Election:
         tracks = (track for track, _ in self._router.tracks(key))
         other = seat.other_master.condition(instance.tracking, tracks)
         if outranks(other, own) is not None:
-            return [Apply(key, ev.Faulted(MUTE))] if instance.state is State.MASTER else []
+            competes = has_stayed or instance.state is State.MASTER
+            return [Apply(key, ev.Faulted(MUTE))] if competes else []
         seat.stays = True
         return [Apply(key, ev.Healed(MUTE))] if MUTE in instance.faults else []
 

@@ -25,10 +25,11 @@ class OtherMaster:
         """Return its condition, if it has the *tracks* of this director.
 
         A weight moves the addresses only if a healthy peer is above the priority that remains after
-        the failure. So a peer that is not above it has failed, even if it was never seen healthy.
+        the failure. So a peer has failed if it lacks just that weight to be above it, even if it
+        was never seen healthy.
         """
         best = own.priority.total + sum(loss.value for loss in own.losses)
         weights = (abs(track.weight) for track in tracks if track.id.kind is not TrackKind.FILE)
-        losses = (weight for weight in weights if self._priority <= best - weight)
+        losses = (weight for weight in weights if 0 <= best - weight - self._priority < weight)
         lowered = max([self._highest - self._priority, *losses])
         return Condition(impaired=self._priority == LOWEST, lowered=lowered)

@@ -90,7 +90,8 @@ def _strays_and_routes(
     """Yield the addresses of other programs that go, and the routes that need them or *left*."""
     with RouteClient() as client:
         links = _links(client)
-        removed, _ = _strays(spec, run_dir, links)
+        removed, kept = _strays(spec, run_dir, links)
+        removed += kept if waiting else ()
         routes = [*lost_routes(client, links, [*left, *removed])]
     when = " when keepalived stops" * waiting
     for held in removed:

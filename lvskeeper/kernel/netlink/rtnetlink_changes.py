@@ -20,6 +20,8 @@ class AddAddress(Struct, frozen=True):
     """Seconds, rounded up, after which the kernel removes it; None means never."""
     new: bool = False
     """Whether to leave an existing address as it is."""
+    metric: int = 0
+    """Of the route to its network; kernels before 4.18 ignore it."""
 
     def __str__(self) -> str:
         return f"add address {self.held}"

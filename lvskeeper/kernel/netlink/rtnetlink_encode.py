@@ -60,6 +60,7 @@ _NOWHERE: Final = 255
 """``RT_SCOPE_*``."""
 _SCOPES: Final = {UNICAST: _LINK, 2: _HOST, 3: _LINK, 4: _LINK, 5: _LINK}
 """Default scope of an IPv4 route without a gateway, by its kind, as in ``ip route``."""
+_IFA_RT_PRIORITY: Final = 9
 _SMALL_TABLES: Final = 256
 
 
@@ -102,6 +103,8 @@ def encode(
             # With `new`, NLM_F_EXCL makes the kernel report an address that already exists.
             kind, flags = RTM_NEWADDR, NLM_F_CREATE | (NLM_F_EXCL if change.new else NLM_F_REPLACE)
             payload = _address(change.held, index, change.lifetime, without)
+            if change.metric and Extra.ADDRESS_FLAGS not in without:
+                payload += _number(_IFA_RT_PRIORITY, change.metric)
         case DeleteAddress():
             kind, flags, payload = RTM_DELADDR, 0, _address_name(change.held, change.index or index)
         case AddRoute():

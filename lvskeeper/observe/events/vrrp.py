@@ -395,7 +395,7 @@ class VrrpAnnounceFailed(Event, frozen=True):
 class LinkChanged(Event, frozen=True):
     """An interface that VRRP uses appeared, disappeared, went up or went down.
 
-    While a link flaps, this director takes over only if no other one can serve.
+    While a link is `held down` for its flaps, this director replaces no master that works.
     """
 
     NAME: ClassVar = "link_changed"

@@ -108,7 +108,8 @@ def all_flushed(folder: Path) -> None:
 
 def same_subnet_first(folder: Path) -> None:
     """A VIP that stands first in its network takes no other address along when it goes."""
-    long, short = f"{VIP}/24", "198.51.100.100"
+    # With the global scope, the router would move the VIP behind the other address.
+    long, short = f"{VIP}/24 scope link", "198.51.100.100"
     text = instance("one", "promote_secondaries", vips=(long, short))
     with site(folder, text) as it:
         it.lan.own.run(["ip", "-4", "address", "flush", "dev", DEVICE])
@@ -116,7 +117,8 @@ def same_subnet_first(folder: Path) -> None:
         it.daemon.start()
         it.wait("MASTER")
         it.wait_for_holders(OWN)
-        it.lan.own.ip(*(f"addr add {own}/24 dev {DEVICE}" for own in ("192.0.2.7", "198.51.100.7")))
+        others = "192.0.2.7/24 scope link", "198.51.100.7/24"
+        it.lan.own.ip(*(f"addr add {own} dev {DEVICE}" for own in others))
         assert it.addresses()["192.0.2.7"].get("secondary"), it.addresses()
         assert it.daemon.stop() == 0
         left = it.addresses()

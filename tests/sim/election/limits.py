@@ -24,6 +24,7 @@ HEAD_START = "a script needs its head start"
 DEAF = "a director that waits receives no adverts"
 TWO_ALREADY = "plain VRRP would have two masters already"
 UNTESTED = "a director that cannot send IP packets becomes master"
+LAST_CLAIM = "a second master that cannot send IP packets has announced last"
 OLDER = "the peer runs an older version"
 LIMITS = (
     NO_EVIDENCE,
@@ -39,6 +40,7 @@ LIMITS = (
     DEAF,
     TWO_ALREADY,
     UNTESTED,
+    LAST_CLAIM,
     OLDER,
 )
 WORSE, WORSE_THAN_TWO = "worse", "worse than two masters"
@@ -86,6 +88,12 @@ def limit_of(setup, story, own, violation):
         and own.recovery < inf
         and own.outage <= IP_TEST
         and any(_sends_no_ip(machine) for machine in own.site.machines if machine not in holders),
+        LAST_CLAIM: is_worse
+        and bool(names & {"carrier_flaps", "sends_no_adverts"})
+        and len(holders) > 1
+        and any(
+            _sends_no_ip(it) and it in own.site.network.gateway.cache.values() for it in holders
+        ),
         OLDER: setup.watch and BEFORE_ONE_ORDER in setup.versions,
     }
     return next((name for name in LIMITS if limits[name]), None)

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion
-from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import FAILED, Status, Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL
 from lvskeeper.daemon.router.addresses.resignation import SavedInstances, resign
@@ -234,8 +234,14 @@ class InterfaceMonitor(Component):
 
     @override
     def statuses(self) -> Mapping[TrackId, Status]:
-        names = _tracked(self._spec)
-        return {TrackId(TrackKind.INTERFACE, name): self._links.status(name) for name in names}
+        # A weight causes no FAULT, so it can last while its link flaps, and a master then yields.
+        tracks = _tracks(self._spec)
+        held = self._links.flapping(self._loop.time())
+        held -= {track.id.name for track in tracks if not track.weight}
+        return {
+            track.id: FAILED if track.id.name in held else self._links.status(track.id.name)
+            for track in tracks
+        }
 
     # -- notifications of the kernel
 
@@ -583,12 +589,12 @@ def _interfaces(spec: RouterSpec) -> set[str]:
     names |= {held.device for config in spec.instances for held in config.addresses}
     names |= {route.device for config in spec.instances for route in config.routes}
     names |= {lower for config in spec.instances for lower, _ in config.address_vmacs}
-    return (names | set(_tracked(spec))) - {""}
+    return (names | {track.id.name for track in _tracks(spec)}) - {""}
 
 
-def _tracked(spec: RouterSpec) -> set[str]:
+def _tracks(spec: RouterSpec) -> set[Track]:
     tracks = chain(
         *(config.spec.tracks for config in spec.instances),
         *(group.spec.tracks for group in spec.groups),
     )
-    return {track.id.name for track in tracks if track.id.kind is TrackKind.INTERFACE}
+    return {track for track in tracks if track.id.kind is TrackKind.INTERFACE}

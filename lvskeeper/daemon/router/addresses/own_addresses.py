@@ -33,6 +33,7 @@ class VirtualAddresses:
         self.owned: Final = {held.address for held in chain(spec.static_addresses, *owners)}
         """The addresses that the machine may have independently of VRRP."""
         self._virtual_devices: Final = set(devices_of(spec))
+        self._interfaces: Final = {config.spec.key.interface for config in spec.instances}
         self._by_device: Final[dict[str, set[Address]]] = {}
         for config in spec.instances:
             for held in config.addresses:
@@ -41,12 +42,17 @@ class VirtualAddresses:
                         self._by_device.setdefault(device, set()).add(held.address)
 
     def strays(
-        self, links: LinkTable, added: Collection[Address]
+        self,
+        links: LinkTable,
+        added: Collection[Address],
+        at_start: Collection[Address] | None = None,
     ) -> tuple[list[HeldAddress], list[HeldAddress]]:
         """Return those that exist although lvskeeper has not *added* them: to remove, and to keep.
 
         The prefix length does not matter: the machine answers neighbours for such an address
         anyway. An interface keeps its only address of a family, or the machine could be cut off.
+        Later, only the addresses that were kept *at_start* stay. The interface of an instance is an
+        exception: it needs an own address, which DHCP may bring late.
         """
         removed: list[HeldAddress] = []
         kept: list[HeldAddress] = []
@@ -60,6 +66,8 @@ class VirtualAddresses:
                 for stray in found:
                     size = len(stray.address)
                     is_only = size not in sizes and self._may_be_own(stray, device)
+                    if at_start is not None and device not in self._interfaces:
+                        is_only &= stray.address in at_start
                     sizes.update([size] * is_only)
                     held = HeldAddress(stray.address, stray.prefix, device)
                     (kept if is_only else removed).append(held)
@@ -75,7 +83,7 @@ def why_kept(held: HeldAddress) -> ProblemView:
     """Return the problem of a virtual address that :meth:`VirtualAddresses.strays` keeps."""
     text = (
         f"{held.text} is the only address of {held.device}, and lvskeeper has not added it, "
-        "so it stays there also while this director is not master"
+        "so it stays there until this director has been master"
     )
     return ProblemView(text, _HINT.format(held), keyword="virtual_ipaddress")
 

@@ -37,6 +37,9 @@ from lvskeeper.kernel.system.safe_paths import remove
 from lvskeeper.units import Address
 
 STATE_FILE: Final = "router.json"
+VMAC_METRIC: Final = 32768
+"""Of the route to a network on a virtual device. The route on the interface below it must win, or
+the virtual address would be the source, and network managers give that one a metric too."""
 AddressName: TypeAlias = tuple[Address, int, str]
 
 
@@ -88,6 +91,7 @@ class VipInstaller:
         self._indices: dict[AddressName, int] = {}
         """The device index of each address, as the device may be renamed before the removal."""
         self.fence = 0.0
+        self._virtual_devices: frozenset[str] = frozenset()
         self._is_unanswered = False
 
     @property
@@ -251,6 +255,7 @@ class VipInstaller:
         Addresses in *owned* that the machine has by itself are left out, so that no router removes
         them.
         """
+        self._virtual_devices = frozenset(devices)
         known = self._names() - self._foreign
         addresses = tuple(
             address
@@ -282,13 +287,17 @@ class VipInstaller:
                 self._indices[address.name] = index
         return [
             *(
-                AddAddress(address, lifetime)
+                AddAddress(address, lifetime, metric=self._metric(address))
                 for address in wanted.addresses
                 if address.name not in self._foreign or not self._links.stands(*address.name)
             ),
             *map(AddRoute, wanted.routes),
             *map(AddRule, wanted.rules),
         ]
+
+    def _metric(self, held: HeldAddress) -> int:
+        has_network = len(held.address) == 4 and held.prefix < 32
+        return VMAC_METRIC if has_network and held.device in self._virtual_devices else 0
 
     def _removals(self, before: Holdings, wanted: Holdings) -> list[Change]:
         """Return the changes that remove *before*, except *wanted* and what other owners hold."""

@@ -283,7 +283,7 @@ class VipManager:
 
         *added* has the netlink ports of the programs that added addresses recently.
         """
-        strays, kept = self._virtual.strays(self._links, self._installer.addresses)
+        strays, kept = self._virtual.strays(self._links, self._installer.addresses, self._unnoted)
         for problem in self._kept.update(None, {str(held): why_kept(held) for held in kept}):
             self._emit(UpkeepFailed(problem.text, problem.hint))
         try:

@@ -20,6 +20,7 @@ from lvskeeper.core.vrrp.announce import Announcement
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import State
+from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress, Route
 from lvskeeper.core.vrrp.wire.validate import Rules
@@ -298,6 +299,45 @@ async def test_an_own_address_that_returns_is_the_first_again(
         routes = it.host.run(["ip", "route"]).stdout
         assert default in routes
         assert "198.51.100.0/24" in routes
+
+
+async def test_an_address_on_a_virtual_device_is_no_source(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        it.host.ip(f"address change 192.0.2.1/24 dev {DEVICE} metric 1024")
+        it.begin(replace(config(), addresses=(HeldAddress(VIP, 24, VMAC.name),)))
+        await until(lambda: it.shows("192.0.2.100/24"))
+        assert " src 192.0.2.1 " in it.host.run(["ip", "route", "get", "192.0.2.2"]).stdout
+
+
+async def test_the_weight_of_a_link_counts_while_it_flaps(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        it.host.ip("link add back up type veth peer name far", "link set far up")
+        spec = replace(config().spec, tracks=(Track(TrackId(TrackKind.INTERFACE, "back"), -60),))
+        it.begin(replace(config(), spec=spec))
+        machine = it.instances.machines[spec.key]
+        while not any(getattr(event, "change", "") == "held down" for event in it.events):
+            await until(lambda: machine.priority == 100)
+            it.host.ip("link set back down")
+            await until(lambda: machine.priority == 40)
+            it.host.ip("link set back up")
+            await until(lambda: it.shared.links.view("back").well)
+        assert machine.priority == 40
+        await until(lambda: machine.priority == 100)
+
+
+async def test_an_only_address_that_comes_after_the_start_is_a_stray(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with router(tmp_path, monkeypatch) as it:
+        it.host.ip("link add back type veth peer name far")
+        spec = replace(config().spec, interval=40.0)
+        it.begin(replace(config(), spec=spec, addresses=(HeldAddress(VIP, 24, "back"),)))
+        it.host.ip("address add 192.0.2.100/24 dev back")
+        await until(lambda: in_order(it, "back") == [])
 
 
 async def test_a_start_leaves_an_interface_its_only_address(
