@@ -14,6 +14,11 @@ from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import Address
 
 _USE_FULLNAT: Final = "if they need it, use lb_kind FNAT"
+_NO_COPIES: Final = (
+    Grade.WARNING,
+    "state_sync cannot keep the connections to the real server on this director",
+    "remove state_sync, or hand over with --force",
+)
 
 
 def own_clients(needs: Needs, network: Network) -> Iterator[Finding]:
@@ -24,6 +29,9 @@ def own_clients(needs: Needs, network: Network) -> Iterator[Finding]:
     for virtual in needs.director.virtual_servers if needs.director else ():
         for limit in _limits(virtual, own, strict, is_pair=bool(needs.routers)):
             found[limit].append(virtual.name)
+        local = {server.forward for server in virtual.real_servers if server.address in own}
+        if needs.conntrackd and Forward.FULLNAT in local:
+            found[_NO_COPIES].append(virtual.name)
     for (grade, text, advice), names in found.items():
         yield Finding("clients", grade, f"{in_words(names)}: {text}", f"({advice})")
 

@@ -23,12 +23,6 @@ Firewalls have 0 to 10, so they decide first, whichever program loaded its rules
 SYN cookies would answer clients at ports that the firewall closes. IPVS follows at 98.
 """
 
-SOURCE_NAT_PRIORITY: Final = 90
-"""Ten before ``srcnat``, because the first source translation wins.
-
-The LIP must win over a masquerade rule of the machine's own firewall at the usual priority.
-"""
-
 PLAIN: Final = "accept"
 """Target of an element that ends the chain without any action."""
 
@@ -173,9 +167,8 @@ def _of_family(family: Family) -> tuple[Container, ...]:
         members("own_port", Shape.ENDPOINT, "the services of this machine"),
         members("own_any", Shape.EVERY_PORT, "the services of this machine"),
         members("fellow", Shape.ADDRESS, "the other real servers"),
-        members("moving_port", Shape.ENDPOINT, "the services for a backup's programs"),
-        members("moving_any", Shape.EVERY_PORT, "the services for a backup's programs"),
-        Container(f"away{digit}", Shape.ENDPOINT, family, dynamic=_expiring(1)),
+        members("moving", Shape.ADDRESS, "the rules for a backup's programs"),
+        Container(f"away{digit}", Shape.ADDRESS, family, dynamic=_expiring(1)),
         members("hold_vip", Shape.ADDRESS, "the hold of a take-over"),
         members("hold_lip", Shape.ADDRESS, "the hold of a take-over"),
         members("hold_server", Shape.PORT, "the hold of a take-over"),

@@ -17,70 +17,70 @@ from msgspec import Struct
 from lvskeeper.core.fullnat.nft_parts import (
     CONTAINERS,
     MEMBER,
-    SOURCE_NAT_PRIORITY,
     Chain,
     Container,
     Rule,
     Slot,
     family_digit,
 )
-from lvskeeper.core.ipvs.types import Family, ServiceKey
+from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.units import Address, format_address
 
 REROUTE_MARK: Final = 0x4C530002
 
 _IP: Final = {"4": "ip", "6": "ip6"}
-_TRANSPORT: Final = "meta l4proto { tcp, udp, sctp } meta l4proto"
+_SOURCE: Final = Chain(
+    "own_source",
+    (
+        # On lo, masquerade could choose a virtual address for DR.
+        Rule("oif lo accept", ("accept",)),
+        Rule("ct status & dnat == 0 masquerade"),
+    ),
+)
 
 
 @final
 class OwnClients(Struct, frozen=True):
-    """The services whose replies would go to the master, and their servers on this machine."""
+    """The virtual addresses whose replies would go to the master, and their servers here."""
 
-    services: frozenset[ServiceKey] = frozenset()
+    vips: frozenset[Address] = frozenset()
     servers: frozenset[Address] = frozenset()
 
     def __or__(self, other: "OwnClients") -> "OwnClients":
-        return OwnClients(self.services | other.services, self.servers | other.servers)
+        return OwnClients(self.vips | other.vips, self.servers | other.servers)
 
     def containers(self) -> tuple[Container, ...]:
         """Return the sets."""
-        names = (kind + digit for digit in _IP for kind in ("moving_port", "moving_any", "away"))
-        return tuple(CONTAINERS[name] for name in names) if self.services else ()
+        names = (kind + digit for digit in _IP for kind in ("moving", "away"))
+        return tuple(CONTAINERS[name] for name in names) if self.vips else ()
 
     def chains(self) -> Iterator[Chain]:
         """Yield the chains. A nat chain sees only the first packet of a connection."""
-        if self.services:
-            yield Chain("own_clients", tuple(_noting()), "nat output -100")
-            hook = f"nat postrouting {SOURCE_NAT_PRIORITY - 1}"
-            yield Chain("own_source", tuple(_translating()), hook)
+        if self.vips:
+            yield _SOURCE
+            yield Chain("own_clients", tuple(map(_noting, _IP)), "nat output -100")
         if self.servers:
             rules = tuple(map(_rerouting, sorted(self.servers)))
             yield Chain("own_servers", rules, "route output -90")
 
+    def before_lips(self) -> Iterator[Rule]:
+        """Yield the rules for the connections that must get no LIP."""
+        for digit, ip in _IP.items() if self.vips else ():
+            moving, away = f"@moving{digit}", f"@away{digit}"
+            # IPVS has not seen this packet. A backup only routes it, as for its containers.
+            yield Rule(f"{ip} daddr {moving} accept", (moving, "accept"))
+            text = f"ct original {ip} daddr {away} fib saddr type local goto {_SOURCE.name}"
+            yield Rule(text, (away,))
+
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the sets."""
-        return {
-            Slot(f"moving_{'port' if key.port else 'any'}{family_digit(key.family)}", key): MEMBER
-            for key in self.services
-        }
+        keys = (ServiceKey(Family.of(vip), Protocol.TCP, vip) for vip in self.vips)
+        return {Slot(f"moving{family_digit(key.family)}", key): MEMBER for key in keys}
 
 
-def _noting() -> Iterator[Rule]:
-    for digit, ip in _IP.items():
-        away = f"@away{digit}"
-        note = f"fib daddr type != local update {away} {{ meta l4proto . {ip} daddr . th dport }}"
-        for port, name in ((" . th dport", f"@moving_port{digit}"), ("", f"@moving_any{digit}")):
-            yield Rule(f"{_TRANSPORT} . {ip} daddr{port} {name} {note}", (name, away))
-
-
-def _translating() -> Iterator[Rule]:
-    for digit, ip in _IP.items():
-        away = f"@away{digit}"
-        service = f"{_TRANSPORT} . ct original {ip} daddr . ct original proto-dst {away}"
-        # On lo, masquerade could choose a virtual address for DR.
-        yield Rule(f"oif lo {service} snat {ip} to {ip} saddr", (away,))
-        yield Rule(f"meta nfproto ipv{digit} {service} fib saddr type local masquerade", (away,))
+def _noting(digit: str) -> Rule:
+    vip, moving, away = f"{_IP[digit]} daddr", f"@moving{digit}", f"@away{digit}"
+    return Rule(f"{vip} {moving} fib daddr type != local update {away} {{ {vip} }}", (moving, away))
 
 
 def _rerouting(server: Address) -> Rule:

@@ -25,7 +25,6 @@ from lvskeeper.core.fullnat.nft_parts import (
     CONTAINERS,
     FAMILY,
     PLAIN,
-    SOURCE_NAT_PRIORITY,
     SWITCH,
     TABLE,
     Chain,
@@ -52,6 +51,12 @@ HASH_SEED: Final = 0x5EED0001
 
 Without it nft chooses a random seed whenever rules load. A connection whose conntrack entry is lost
 (a flush, a fail-over to the second director) would then get another LIP and be reset.
+"""
+
+HOOK_PRIORITY: Final = 90
+"""Ten before ``srcnat``, because the first source translation wins.
+
+The LIP must win over a masquerade rule of the machine's own firewall at the usual priority.
 """
 
 MAPS: Final = ("mark4", "port4", "any4", "mark6", "port6", "any6")
@@ -166,15 +171,16 @@ class Ruleset(Struct, frozen=True):
 
     def chains(self) -> tuple[Chain, ...]:
         """Return all chains; a chain comes before the chains that jump to it."""
+        base = _POSTROUTING_DIRECT if self.has_dr_servers else _POSTROUTING
         return (
             *self._pool_chains(),
-            _POSTROUTING_DIRECT if self.has_dr_servers else _POSTROUTING,
+            *self.own_clients.chains(),
+            replace(base, rules=(*self.own_clients.before_lips(), *base.rules)),
             *self.cookies.chains(),
             *self.defences.chains(),
             *self.hold.chains(),
             *self.one_way.chains(),
             *self.shared.chains(),
-            *self.own_clients.chains(),
             *((_DISARM,) if self.strips_toa else ()),
         )
 
@@ -315,7 +321,7 @@ def _base_rules(family: str, daddr: str, digit: str) -> tuple[Rule, Rule, Rule]:
 _POSTROUTING: Final = Chain(
     _BASE_CHAIN,
     (*_base_rules("ipv4", "ip", "4"), *_base_rules("ipv6", "ip6", "6")),
-    f"nat postrouting {SOURCE_NAT_PRIORITY}",
+    f"nat postrouting {HOOK_PRIORITY}",
 )
 # With DR the packet still has the VIP as destination, and the server replies directly to the
 # client. Replies to a LIP would arrive here with one of this host's addresses as source, and the

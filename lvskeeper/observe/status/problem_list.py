@@ -200,6 +200,10 @@ def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
             virtual.name
             for virtual in snapshot.director.virtual_servers
             if refusal.part in {"", virtual.pool, *virtual.addresses}
+            or (
+                refusal.keyword == LIPS
+                and any(server.name == refusal.part for server in virtual.servers)
+            )
         )
     elif snapshot.router and not refusal.part:
         affects += (instance.name for instance in snapshot.router.instances if instance.fault_kinds)

@@ -27,7 +27,7 @@ class ProblemView(Struct, frozen=True):
     """What is missing, and why."""
     hint: str = ""
     part: str = ""
-    """The VRRP instance, virtual address or local-address group that lacks it; empty: any."""
+    """The instance, virtual address, group of LIPs or real server that lacks it; empty: any."""
     of_file: bool = False
     """Whether a file causes the problem, rather than the kernel."""
     keyword: str = ""

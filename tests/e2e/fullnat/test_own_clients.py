@@ -64,6 +64,13 @@ def test_the_master_a_backup_and_a_real_server_are_clients(tmp_path):
         assert "programs beside the real servers get no answer" in found
         assert "programs on a backup get no answer while rp_filter of front is strict" in found
 
+        # The backup routes for this client, as it does for a container.
+        plain = Service("FNAT", "TCP", "", 4)
+        quiet = {f"ipv4/conf/{it}/send_redirects": "0" for it in ("all", FRONT)}
+        set_sysctls(site.hosts[BACKUP].name, quiet)
+        site.hosts[OUTSIDE].ip(f"route add {plain.vip} via {address(FRONT, 4, BACKUP)}")
+        assert site.reached(OUTSIDE, plain) == {*SERVERS}
+
 
 def assert_ruleset_loads_again(site, number):
     """A saved ruleset must load at the next boot, and the daemon must recognize its own."""

@@ -42,6 +42,7 @@ def test_one_refused_lip_is_named_until_the_repair(tmp_path, family, keyword, ac
         (problem,) = (it for it in site.problems(1) if it.kind.label == "lips_refused")
         assert words in problem.text
         assert "firewall of the real server" in problem.step
+        assert words in site.command(1, "explain", "rs", problem.subject)
         assert not daemon.events("real_server_down", "real_server_suspect")
 
         set_firewall(site.hosts[21], "accept")

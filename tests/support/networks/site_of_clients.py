@@ -49,7 +49,8 @@ class Service(NamedTuple):
 
     @property
     def vip(self):
-        return address(FRONT, self.family, VIPS[self.method])
+        """Its address; `proxy_protocol` changes how a backup treats all services of one."""
+        return address(FRONT, self.family, VIPS[self.method] + 10 * (self.keyword == HEADER))
 
     @property
     def port(self):
@@ -171,9 +172,8 @@ class Site:
         text = "local_address_group lips {\n" + "\n".join(lips) + "\n}\n"
         text += "vrrp_sync_group all {\ngroup {\nv4\nv6\n}\n}\n"
         for family, prefix in PREFIXES.items():
-            vips = (
-                f"{address(FRONT, family, it)}/{prefix} preferred_lft 0\n" for it in VIPS.values()
-            )
+            used = sorted({it.vip for it in SERVICES if it.family == family})
+            vips = (f"{vip}/{prefix} preferred_lft 0\n" for vip in used)
             more = (
                 f"{address(self.link, family, it)} dev {self.link}\n" for it in (*LIPS, GATEWAY)
             )

@@ -199,7 +199,7 @@ def _own_clients(spec: DirectorSpec, own: AbstractSet[Address]) -> OwnClients:
     virtuals = [*_replying_to_master(spec)]
     servers = (server.address for virtual in virtuals for server in virtual.servers)
     return OwnClients(
-        frozenset(key for virtual in virtuals for key in virtual.keys if not key.fwmark),
+        frozenset(address for virtual in virtuals for address in virtual.addresses),
         frozenset(filter(own.__contains__, servers)),
     )
 

@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from math import inf
 from typing import Final, final
 
+from msgspec.structs import replace
+
 from lvskeeper.core.fullnat.refused_lips import LipTest
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -101,7 +103,9 @@ class RefusedLips(Component):
 
     @override
     def problems(self) -> Iterator[ProblemView]:
-        return refusals_of({server: test.refused for server, test in self._tests.items()})
+        for server, test in self._tests.items():
+            for problem in refusals_of({server: test.refused}):
+                yield replace(problem, part=str(server))
 
     def on_failed_client(self, server: DestKey) -> None:
         """Test the LIPs at *server*, unless that has just been done."""
