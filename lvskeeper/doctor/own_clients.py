@@ -54,14 +54,9 @@ def _limits(
         text = "while this real server is a backup, its replies with NAT do not pass the master"
         yield Grade.WARNING, text, "use lb_kind FNAT or DR"
         return
-    yield (
-        Grade.OK,
-        "for other networks; programs beside the real servers get no answer",
-        _USE_FULLNAT,
-    )
-    for device in sorted(
-        {strict[vip] for vip in virtual.addresses if len(vip) == 4 and vip in strict}
-    ):
-        if not virtual.sends_headers:
-            text = f"programs on a backup get no answer while rp_filter of {device} is strict"
-            yield Grade.OK, text, f"if they need it, set net.ipv4.conf.{device}.rp_filter=2"
+    text = "for other networks; programs beside the real servers get no answer"
+    yield Grade.OK, text, _USE_FULLNAT
+    devices = {strict[vip] for vip in virtual.addresses if len(vip) == 4 and vip in strict}
+    for device in () if virtual.sends_headers else sorted(devices):
+        text = f"programs on a backup get no answer while rp_filter of {device} is strict"
+        yield Grade.OK, text, f"if they need it, set net.ipv4.conf.{device}.rp_filter=2"

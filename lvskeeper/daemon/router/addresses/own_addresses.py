@@ -9,7 +9,7 @@ from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.netlink.rtnetlink_codec import IFA_F_NODAD, PresentAddress
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.units import Address, is_in_network, is_link_local
+from lvskeeper.units import Address, is_link_local
 
 _HINT: Final = (
     "If it is this machine's own address, choose an unused one as the virtual address. If another "
@@ -97,10 +97,15 @@ def ahead_of_own(
     one of a network as the source of connections. *present* has the kernel's order.
     """
     names = [(found.address, found.prefix) for found in present if not found.scope]
-    own = {name: at for at, name in enumerate(names) if name not in virtual}
-    for at, name in enumerate(names if own else ()):
-        same = [
-            own[other] for other in own if other[1] == name[1] and is_in_network(other[0], *name)
-        ]
-        if name in virtual and at < min(same or own.values()):
+    own: dict[tuple[int, int], int] = {}
+    for at, name in enumerate(names):
+        if name not in virtual:
+            own.setdefault(_network(*name), at)
+    first = min(own.values(), default=0)
+    for at, name in enumerate(names):
+        if name in virtual and at < own.get(_network(*name), first):
             yield name
+
+
+def _network(address: Address, prefix: int) -> tuple[int, int]:
+    return int.from_bytes(address) >> (32 - prefix), prefix
