@@ -24,7 +24,6 @@ HEAD_START = "a script needs its head start"
 DEAF = "a director that waits receives no adverts"
 TWO_ALREADY = "plain VRRP would have two masters already"
 UNTESTED = "a director that cannot send IP packets becomes master"
-LAST_CLAIM = "a second master that cannot send IP packets has announced last"
 OLDER = "the peer runs an older version"
 LIMITS = (
     NO_EVIDENCE,
@@ -40,13 +39,12 @@ LIMITS = (
     DEAF,
     TWO_ALREADY,
     UNTESTED,
-    LAST_CLAIM,
     OLDER,
 )
 WORSE, WORSE_THAN_TWO = "worse", "worse than two masters"
 IP_TEST = 3.0
 """Seconds until the test over IP has moved the addresses."""
-REPAIRED_AFTER = {"flap": BRIEF, "carrier_flaps": BRIEF, "reboot": SPANNING_TREE}
+REPAIRED_AFTER = {"flap": BRIEF, "reboot": SPANNING_TREE}
 
 
 def limit_of(setup, story, own, violation):
@@ -79,7 +77,7 @@ def limit_of(setup, story, own, violation):
         and "notify" in setup.lines
         and own.recovery <= setup.interval,
         DEAF: is_worse
-        and (setup.waits or bool(names & {*ORDERS, "no_ports", "carrier_flaps"}))
+        and (setup.waits or bool(names & {*ORDERS, "no_ports"}))
         and any(_is_deaf(machine) for machine in holders),
         TWO_ALREADY: violation == WORSE_THAN_TWO
         and (len(holders) > 1 or own.recovery <= 2 * take_over),
@@ -88,12 +86,6 @@ def limit_of(setup, story, own, violation):
         and own.recovery < inf
         and own.outage <= IP_TEST
         and any(_sends_no_ip(machine) for machine in own.site.machines if machine not in holders),
-        LAST_CLAIM: is_worse
-        and bool(names & {"carrier_flaps", "sends_no_adverts"})
-        and len(holders) > 1
-        and any(
-            _sends_no_ip(it) and it in own.site.network.gateway.cache.values() for it in holders
-        ),
         OLDER: setup.watch and BEFORE_ONE_ORDER in setup.versions,
     }
     return next((name for name in LIMITS if limits[name]), None)
