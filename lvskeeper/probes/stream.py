@@ -176,6 +176,15 @@ class StreamFlow(ConnectedFlow):
         else:
             super().expire()
 
+    def fail(self, error: Exception) -> None:
+        """End with *error*, unless the server may only have refused to resume a TLS session."""
+        session = self._session
+        if session and session.resumes and not session.established and self.phase is Phase.TLS:
+            self._end_connection()
+            self._open_connection(self._step)
+        else:
+            super().fail(error)
+
     def _begin(self) -> None:
         self._ends = monotonic() + self._longest
         self._take_step()
@@ -210,6 +219,8 @@ class StreamFlow(ConnectedFlow):
         try:
             context = self._tools.contexts.take(step.tls)
             self._session = TlsSession(context, step.name)
+            if step.tls.resumes:
+                self._tools.contexts.resume(self._session, (step.to, step.port, step.name))
             self._go(step)
         except Exception as error:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(error)
@@ -364,6 +375,8 @@ class StreamFlow(ConnectedFlow):
         if self._sock is not None:
             with contextlib.suppress(OSError):  # send it only if that does not block
                 self._sock.send(session.farewell())
+        if (step := self._step).tls and step.tls.resumes:
+            self._tools.contexts.remember(session, (step.to, step.port, step.name))
 
     def _release(self) -> None:
         if self._session is not None:

@@ -4,8 +4,9 @@ import asyncio
 import contextlib
 import re
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from pathlib import Path
+from time import monotonic
 from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.core.health.certificate import not_after
@@ -14,6 +15,9 @@ from lvskeeper.probes.errors import ProbeError, one_line
 
 if TYPE_CHECKING:
     from lvskeeper.probes.protocol import ProbeProtocol
+
+RESUME_TIMEOUT: Final = 60.0
+"""Seconds after which a probe makes a full handshake again, as a new client does."""
 
 _VERSIONS: Final = {
     "1.0": ssl.TLSVersion.TLSv1,
@@ -36,10 +40,13 @@ class Contexts:
 
     def __init__(self) -> None:
         self._tasks: dict[Tls, asyncio.Task[ssl.SSLContext]] = {}
+        self._resumable: dict[Hashable, tuple[ssl.SSLSession | None, float]] = {}
+        """By context and server: a session, and when it expires."""
 
     def forget_files(self) -> None:
         """Read certificates and keys again when they are needed next."""
         self._tasks.clear()
+        self._resumable.clear()
 
     def use(self, tls: Tls, then: Callable[[], None]) -> None:
         """Call *then* when the context of *tls* is ready: at once, or after its files were read."""
@@ -62,18 +69,35 @@ class Contexts:
             raise ProbeError(Phase.INTERNAL, "the TLS files are being read again")
         return task.result()
 
+    def resume(self, session: "TlsSession", server: Hashable) -> None:
+        """Let the new *session* resume the last one with *server*."""
+        last, expires = self._resumable.get((session.object.context, server), (None, 0.0))
+        session.is_wanted = monotonic() >= expires
+        if last is not None and not session.is_wanted:
+            session.object.session, session.resumes = last, True
+
+    def remember(self, session: "TlsSession", server: Hashable) -> None:
+        """Keep the *session* that has ended. A server that refuses one gets none for a while."""
+        key, expires = (session.object.context, server), monotonic() + RESUME_TIMEOUT
+        if session.is_wanted and session.established:
+            self._resumable[key] = session.object.session, expires
+        elif session.resumes and not (session.established and session.object.session_reused):
+            self._resumable[key] = None, expires
+
 
 @final
 class TlsSession:
     """The TLS state of one connection, in memory. *name* is the server name to request."""
 
-    __slots__ = ("established", "expires", "incoming", "object", "outgoing")
+    __slots__ = ("established", "expires", "incoming", "is_wanted", "object", "outgoing", "resumes")
 
     def __init__(self, context: ssl.SSLContext, name: str | None) -> None:
         self.incoming: Final = ssl.MemoryBIO()
         self.outgoing: Final = ssl.MemoryBIO()
         self.object: Final = context.wrap_bio(self.incoming, self.outgoing, server_hostname=name)
         self.established = False
+        self.resumes = self.is_wanted = False
+        """Whether it tries to resume an earlier session, and whether later ones may resume it."""
         self.expires: float | None = None
         """When the server's certificate expires, in seconds of the system clock."""
 

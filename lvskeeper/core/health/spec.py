@@ -153,6 +153,8 @@ class Tls:
     """Whether a response that ends with the connection needs a TLS close_notify."""
     expiry: int = 0
     """Days before the server's certificate expires at which that is reported; 0 means never."""
+    resumes: bool = False
+    """Whether a probe may resume the session of an earlier one, which tests no certificate."""
 
 
 @final

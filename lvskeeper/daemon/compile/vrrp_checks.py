@@ -1,5 +1,7 @@
 """Turns each ``vrrp_check`` into probes, as for a real server on this machine."""
 
+import dataclasses
+
 from msgspec.structs import replace
 
 from lvskeeper.config.model.checks import AnyCheck, Connected, UdpCheck
@@ -30,6 +32,8 @@ def _probe(check: AnyCheck, spec: ScriptSpec, common: Common) -> CheckSpec:
     server = VirtualServer(delay_loop=spec.interval, connect_timeout=limit)
     machine = RealServer(address_of(check), USUAL_PORTS.get(check.kind, 0))
     probe = compile_check(server, machine, (), check, common)
+    if (tls := probe.tls) and not (tls.verify or tls.certificate):
+        probe = replace(probe, tls=dataclasses.replace(tls, resumes=True))
     timeout = min(probe.connect_timeout, limit)
     return replace(
         probe, connect_timeout=timeout, proxy_header=bool(probe.proxy_header), raw_ping=True
