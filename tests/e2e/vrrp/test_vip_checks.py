@@ -150,6 +150,8 @@ def test_a_check_that_cannot_run_is_no_failure(site):
     mark, pid = time.monotonic(), one.daemon.role("checks")
     one.daemon.freeze(pid)
     one.says("haproxy cannot run")
+    one.daemon.wait_for("reload_applied", since=one.daemon.reload())
+    assert "haproxy cannot run" in one.head()
     one.daemon.thaw([pid])
     one.says("no problem")
     resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, 3))
@@ -168,6 +170,18 @@ def test_with_init_fail_a_check_that_has_never_run_does_not_pass(site):
     one.daemon.file.write_text(HAPROXY.replace("HTTP_GET {", without_file))
     one.daemon.start()
     one.says("master although it is impaired")
+
+
+def test_a_reload_reads_the_authority_again(site, tmp_path):
+    authority, other = tmp_path / "trusted.pem", tmp_path / "other"
+    other.mkdir()
+    certificates(other)
+    authority.write_text((tmp_path / "ca.pem").read_text())
+    verified = f"SSL_GET {{\nverify\nca {authority}"
+    (one,) = site("api", manual_file("api").replace("SSL_GET {", verified))
+    authority.write_text((other / "ca.pem").read_text())
+    one.daemon.reload()
+    one.says("the certificate is not accepted")
 
 
 def test_a_reload_starts_and_ends_the_process_and_moves_nothing(site):

@@ -41,7 +41,9 @@ class Trackers(Component):
     async def prepare(self, spec: RouterSpec) -> None:
         await self._tracking.replace(spec.scripts, spec.files, spec.processes)
         await self._checks.replace(spec.checks)
-        self._client.unrun.clear()
+        checks = filter(None, (*spec.checks, *(found.vrrp_check for found in spec.resources)))
+        for name in self._client.unrun.keys() - {check.name for check in checks}:
+            del self._client.unrun[name]
 
     @override
     def statuses(self) -> Mapping[TrackId, Status]:
