@@ -38,11 +38,8 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.logs.render import Emit
 
-BEAT_INTERVAL: Final = 1.0
-"""Seconds between two heartbeats to the supervisor."""
-
 UPKEEP_INTERVAL: Final = 1.0
-"""Seconds between two attempts to repair what failed: sockets, VMACs."""
+"""Seconds between two heartbeats to the supervisor, and two attempts to repair what failed."""
 
 # Create the decoders before the supervisor forks, so that the processes share msgspec's type
 # information.
@@ -78,7 +75,7 @@ class RouterRole:
         """Follow the supervisor's messages until it sends a stop or is gone."""
         self._reconciler.recover()
         async with self._tasks:
-            work = (self._beat(), self._upkeep(), self._reconciler.run())
+            work = (self._upkeep(), self._reconciler.run())
             background = [*map(self._tasks.create_task, work)]
             try:
                 is_ordered = await self._receive()
@@ -164,14 +161,11 @@ class RouterRole:
             await asyncio.sleep(0)
         return {"segments": pieces}
 
-    async def _beat(self) -> None:
-        while True:
-            states = [machine.state for machine in self._instances.machines.values()]
-            await self._send(Heartbeat(self._rounds, states.count(State.MASTER), len(states)))
-            await asyncio.sleep(BEAT_INTERVAL)
-
     async def _upkeep(self) -> None:
         while True:
+            states = [machine.state for machine in self._instances.machines.values()]
+            beat = Heartbeat(self._rounds, states.count(State.MASTER), len(states))
+            self._channel.offer(beat)  # a supervisor that does not read must not stop the repairs
             await asyncio.sleep(UPKEEP_INTERVAL)
             self._reconciler.upkeep()
             self._rounds += 1

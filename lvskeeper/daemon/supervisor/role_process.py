@@ -38,7 +38,7 @@ FIRST_HEARTBEAT_TIMEOUT: Final = 60.0
 """Seconds until the first heartbeat: a role first imports its modules, maybe from a slow disk."""
 
 POLL_INTERVAL: Final = 1.0
-"""Seconds between two checks of the time since the last heartbeat."""
+"""Seconds between two checks of the time since the last heartbeat, once that is late."""
 
 
 News: TypeAlias = (
@@ -147,11 +147,12 @@ class RoleProcess:
         stuck = False
         while not listening.done():
             began = time.monotonic()
-            await asyncio.wait({listening}, timeout=POLL_INTERVAL)
+            pause = max(POLL_INTERVAL, (self._last_sign + HEARTBEAT_TIMEOUT - began) / 2)
+            await asyncio.wait({listening}, timeout=pause)
             now = time.monotonic()
             # Do not count time in which the supervisor itself was stalled and could not receive
             # heartbeats.
-            self._last_sign = min(now, self._last_sign + max(0.0, now - began - POLL_INTERVAL))
+            self._last_sign = min(now, self._last_sign + max(0.0, now - began - pause))
             silent = now - self._last_sign
             if not listening.done() and not stuck and silent > self._heartbeat_timeout:
                 stuck = True

@@ -39,6 +39,12 @@ _FAMILIES: Final = {4: socket.AF_INET, 16: socket.AF_INET6}
 _NEW, _GET, _NEW_TABLE, _GET_TABLE = 28, 30, 64, 66
 _TABLE: Final = Struct("=B3x")
 """``struct ndtmsg``: the family."""
+_TABLE_REQUESTS: Final = {
+    size: message(_GET_TABLE, NLM_F_REQUEST | NLM_F_DUMP, 1, _TABLE.pack(family))
+    for size, family in _FAMILIES.items()
+}
+_REPLY_SIZE: Final = 8192
+"""The first part of a dump is no longer (``NLMSG_GOODSIZE``)."""
 _ENTRY: Final = Struct("=B3xiHBx")
 """``struct ndmsg``: family, device, state, flags."""
 _STATISTICS, _DESTINATION, _DEVICE, _PROTOCOL = 7, 1, 8, 12
@@ -71,19 +77,23 @@ class Neighbour(NamedTuple):
 def overflows() -> dict[int, int]:
     """Return how often each table was full, by the length of its addresses, as far as known."""
     found = {}
-    for size, family in _FAMILIES.items():
+    for size, request in _TABLE_REQUESTS.items():
         # The table's own message comes first; closing the socket skips the per-device messages.
-        with (
-            contextlib.suppress(OperatorError, NetlinkError, NetlinkLostError),
-            contextlib.closing(NetlinkChannel(open_route_socket)) as channel,
-        ):
-            request = message(_GET_TABLE, NLM_F_REQUEST | NLM_F_DUMP, 1, _TABLE.pack(family))
-            data = next(channel.stream(request, 1))
-            kind, _, start, end = next(messages(data))
-            parts = walk(data, start + HEADER_SIZE + _TABLE.size, end) if kind == _NEW_TABLE else ()
-            for part, first, last in parts:
-                if part == _STATISTICS and last - first >= _OVERFLOWS.size:
-                    found[size] = _OVERFLOWS.unpack_from(data, first)[0]
+        # This runs each second, so it does without the buffers and options of a channel.
+        try:
+            sock = socket.SocketType(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
+            try:
+                sock.send(request)
+                data = sock.recv(_REPLY_SIZE, socket.MSG_DONTWAIT)
+            finally:
+                sock.close()
+        except OSError:
+            continue
+        kind, _, start, end = next(messages(data))
+        parts = walk(data, start + HEADER_SIZE + _TABLE.size, end) if kind == _NEW_TABLE else ()
+        for part, first, last in parts:
+            if part == _STATISTICS and last - first >= _OVERFLOWS.size:
+                found[size] = _OVERFLOWS.unpack_from(data, first)[0]
     return found
 
 

@@ -45,7 +45,11 @@ class RulesetWatch:
             self._monitor.close()
             self._monitor = None
 
-    async def changed(self, time_limit: float) -> bool:
+    def wake(self) -> None:
+        """End the wait in :meth:`changed`, as a transaction does."""
+        self._changed.set()
+
+    async def changed(self, time_limit: float | None) -> bool:
         """Return whether a transaction came since the last call; wait up to *time_limit* for it."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(time_limit):

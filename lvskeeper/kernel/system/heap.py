@@ -7,8 +7,8 @@ from typing import Final
 _M_MMAP_THRESHOLD: Final = -3
 _M_ARENA_MAX: Final = -8
 """``malloc.h``"""
-_LARGE: Final = 256 * 1024
-"""Bytes."""
+_LARGE: Final = 260 * 1024
+"""Bytes. asyncio allocates 256 KiB for each read of a socket, which must not cost a mapping."""
 
 
 def return_large_blocks() -> None:

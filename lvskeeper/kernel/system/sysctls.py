@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.proc_files import read_proc_file
 
 ROOT: Final = Path("/proc/sys")
 
@@ -274,7 +275,7 @@ def strict_filter(device: str, root: Path = ROOT) -> bool:
 def read_number(name: str, root: Path = ROOT) -> int | None:
     """Return the value of the sysctl *name*, None if it is missing or not a number."""
     try:
-        return int((root / name).read_text(encoding="ascii"))
+        return int(read_proc_file(f"{root}/{name}"))
     except (OSError, ValueError):
         return None
 

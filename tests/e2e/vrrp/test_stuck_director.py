@@ -7,8 +7,8 @@ import pytest
 from support.vrrp.daemon_site import VIP, instance, site
 from support.vrrp.lan import OWN, THEIRS
 
+from lvskeeper.daemon.director.role import BEAT_INTERVAL
 from lvskeeper.daemon.router.fitness.ipvs_process import RECHECK_DELAY
-from lvskeeper.daemon.router.role import BEAT_INTERVAL
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 

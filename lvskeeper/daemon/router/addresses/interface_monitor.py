@@ -549,7 +549,7 @@ class InterfaceMonitor(Component):
             self._on_news()
         failed = self._vmacs.failed
         self._repair()
-        self._sockets.repair()
+        self._sockets.open_missing()
         if self._sockets.failures or self._vmacs.failed != failed:
             self._survey_now()
         self._save_checksums()

@@ -49,12 +49,18 @@ class VipFirewallManager(Component):
         self._watch.start()
         self._pending = True
         await self._retrying.guarded("table", self._renew)
+        if self._must_poll:
+            self._watch.wake()
+
+    @property
+    def _must_poll(self) -> bool:
+        return self._pending or any(self._wanted)
 
     @override
     async def run(self) -> None:
         """Restore the table whenever another program changes the ruleset."""
         while True:
-            changed = await self._watch.changed(POLL_INTERVAL)
+            changed = await self._watch.changed(POLL_INTERVAL if self._must_poll else None)
             self._pending |= changed and not any(self._wanted)  # a restored ruleset may hold a copy
             if not await self._retrying.guarded("table", self._renew):
                 await asyncio.sleep(POLL_INTERVAL)

@@ -140,6 +140,10 @@ class AdvertSockets:
         for key, pair in [*self._pairs.items()]:
             if not pair.present() or pair.has_lost_group(joined.get(key.family, {})):
                 self.drop(key)
+        self.open_missing()
+
+    def open_missing(self) -> None:
+        """Open the sockets that are missing; that is enough while no link or address changes."""
         for key, need in self._needs.items():
             if key not in self._pairs:
                 self._open(key, need)

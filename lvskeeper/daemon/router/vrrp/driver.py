@@ -41,6 +41,8 @@ from lvskeeper.units import Address
 
 MAX_TICK_INTERVAL: Final = 1.0
 """Seconds. Longest time between two checks of how late the event loop is."""
+EARLY_TICK: Final = 0.9
+"""The share of its interval by which a tick may be early, to use the wake-up of an advert."""
 REFUSALS: Final = frozenset({FaultKind.REFUSED, FaultKind.PARTLY_REFUSED})
 """Faults caused by a refusal of the kernel; an instance has at most one of them."""
 MIN_SUSPENSION: Final = 0.5
@@ -279,6 +281,8 @@ class VrrpDriver:
         self._timer = None
         # The loop may call this slightly before the time that was set.
         self._now = max(self._now, min(self._timer_due, self._loop.time() + 0.001))
+        if self._tick_due - self._now < EARLY_TICK * self._tick_interval:
+            self._tick_due = min(self._tick_due, self._now)
         with self.turn() as now:
             # What the timers change is reviewed in the next turn, after the announcements.
             reviews = self._election.wake_at <= now

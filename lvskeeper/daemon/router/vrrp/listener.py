@@ -44,7 +44,7 @@ class Listener:
         """Handle an advert that belongs to no instance."""
 
     def on_tick(self, now: float) -> None:
-        """Do a check twice in each advert interval, and at least once a second."""
+        """Do a check at least twice in each advert interval, and once a second."""
 
 
 class LinkHeartbeats(Protocol):
