@@ -105,6 +105,9 @@ PARTS = (
         Files("releases", "sim/*", load=Load.ONE_PROCESSOR),
         Program("matrix", "sim.election.judge", Load.MACHINE),
     )),
+    Part("mutations", "a clause of the election, the order or resources", (
+        Program("clauses", "mutations"),
+    )),
     Part("chaos", "how features work together", (
         Program("random-1", "chaos --half 1"),
         Program("random-2", "chaos --half 2"),
