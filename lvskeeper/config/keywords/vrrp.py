@@ -865,7 +865,7 @@ _GROUP: Final = (
 
 _RESOURCE: Final = (
     define.command("start_command", "A master runs it until it succeeds; required."),
-    define.command("check_command", "A master runs it regularly, and starts again if it fails."),
+    define.command("check_command", "A master runs it regularly, and restarts if it fails."),
     define.value("check", "NAME", "A `vrrp_check` in place of `check_command`.", readers.name),
     define.command("stop_command", "A director that is not master runs it until it succeeds."),
     define.value(
@@ -881,6 +881,13 @@ _RESOURCE: Final = (
         "Time limit of each command, and of the wait for the peer's stop.",
         vrrp_values.seconds(0.1, 3600),
         default="30",
+    ),
+    define.value(
+        "warmup",
+        "SECONDS",
+        "Time after a start until a check must pass. The default is `interval` times "
+        "(`attempts` + 2), and 0 without a `stop_command`.",
+        vrrp_values.seconds(0, 86_400),
     ),
     define.value(
         "attempts",

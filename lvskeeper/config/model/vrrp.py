@@ -279,6 +279,7 @@ class VrrpResource(Block):
     interval: float = 10.0
     timeout: float = 30.0
     attempts: int = 3
+    warmup: float | None = None
     user: ScriptUser | None = None
 
 

@@ -12,17 +12,15 @@ so that a recording has all that a decision depends on.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from collections.abc import Set as AbstractSet
 from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
-from msgspec.structs import replace
 
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.fitness import Facts, Fall, Health, problem_of
 from lvskeeper.core.election.handover import Handover, Terms
-from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Answered, Inquiry
+from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Inquiry
 from lvskeeper.core.election.other_master import OtherMaster
 from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
 from lvskeeper.core.election.waits import Delay, Waiting
@@ -30,7 +28,7 @@ from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Apply, Router
-from lvskeeper.core.vrrp.order import Condition, Criterion, Proof, Standing, outranks
+from lvskeeper.core.vrrp.order import Condition, Criterion, Proof, Reach, Standing, outranks
 from lvskeeper.core.vrrp.states import MUTE, State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
@@ -44,7 +42,7 @@ if TYPE_CHECKING:
 
 STRANGER_INTERVAL: Final = 10.0
 """Seconds between two questions to a master that has turned out to belong to another pair."""
-_NOW: Final = 0.0
+_NO_FINDINGS: Final = Reach(), Proof.ANSWER, "", ""
 _REVIEWED: Final = (fx.StateChanged, fx.PriorityChanged, fx.FaultsChanged, fx.ImpairmentsChanged)
 
 
@@ -56,7 +54,8 @@ class _Seat:
         self.waiting: Final = Waiting()
         self.handover: Handover | None = None
         self.excluded: frozenset[int] = frozenset()
-        self.wait = self.reported = self.failures = ""
+        self.wait = self.reported = ""
+        self.failures: tuple[str, ...] = ()
         self.peers: set[Address] = set()
         """Routers that have shown excluded addresses of this instance."""
         self.stranger_queried = -inf
@@ -73,11 +72,6 @@ class _Seat:
         self.basis: tuple[TrackingResult, Address] | None = None
         """The verdict and the source at its last review."""
 
-    def take_answer(self) -> bool:
-        """Return whether the last probe had an answer, and forget that."""
-        answered, self.is_answered = self.is_answered, False
-        return answered
-
 
 @final
 class Election:
@@ -87,15 +81,15 @@ class Election:
         self._name: Final = name
         self._router = Router(())
         self.sender: Final = sender
-        self._inquiry: Final = Inquiry(sender)
-        self._peers: Final = PeerConditions(self._inquiry, self.resources)
-        self._mute: Final[set[InstanceKey]] = set()
-        self._rivals: frozenset[InstanceKey] = frozenset()
+        self.inquiry: Final = Inquiry(sender)
+        self.peers: Final = PeerConditions(self.inquiry, self.resources)
+        self.mute: Final[set[InstanceKey]] = set()
+        """The instances whose last advert could not be sent to any destination."""
+        self.rivals: frozenset[InstanceKey] = frozenset()
+        """The masters that have left the clients to a second one."""
         self._problems: Final[dict[str, str]] = {}
         """Why this director is not ready, by the parts that say so."""
         self._facts = Facts()
-        self._watch: links.LinkWatch | None = None
-        """The evidence of ``watch_links``, if the file has the keyword."""
         self._seats: dict[InstanceKey, _Seat] = {}
         self._own: dict[InstanceKey, Condition] = {}
         self._changed: set[InstanceKey] = set()
@@ -108,11 +102,6 @@ class Election:
         self._tick = inf
         self._services_queried = -inf
 
-    @property
-    def mute(self) -> AbstractSet[InstanceKey]:
-        """The instances whose last advert could not be sent to any destination; a live view."""
-        return self._mute
-
     # -- inputs that only change conditions
 
     def follow(self, router: Router, excluded: Mapping[InstanceKey, Iterable[Address]]) -> None:
@@ -124,13 +113,12 @@ class Election:
         self._own = {key: own for key, own in self._own.items() if key in self._seats}
         self._active.intersection_update(self._seats)
         self._fallen.clear()
-        self._mute.intersection_update(self._seats)
+        self.mute.intersection_update(self._seats)
         self._changed, self._is_published = set(self._seats), False
 
     def follow_links(self, watch: "links.LinkWatch | None") -> None:
         """Use the evidence of *watch* from now on."""
-        self._watch = watch
-        self._peers.follow_links(watch)
+        self.peers.watch = watch
         self._changed, self._is_published = set(self._seats), False
 
     def set_problem(self, part: str, problem: str) -> None:
@@ -156,10 +144,6 @@ class Election:
             seat.flapping = problem
             self._changed.add(key)
 
-    def set_rivals(self, keys: Iterable[InstanceKey]) -> None:
-        """Note the masters that have left the clients to a second one."""
-        self._rivals = frozenset(keys)
-
     def set_conntrack_full(self, *, is_full: bool) -> None:
         """Note whether the conntrack table is nearly full."""
         self._set_facts(self._facts._replace(conntrack_full=is_full))
@@ -174,7 +158,7 @@ class Election:
 
     def set_mute(self, key: InstanceKey, *, is_mute: bool) -> None:
         """Note whether the last advert of *key* could not be sent to any destination."""
-        _set_membership(self._mute, key, is_member=is_mute and key in self._seats)
+        _set_membership(self.mute, key, is_member=is_mute and key in self._seats)
 
     def on_probe_answer(self, key: InstanceKey) -> None:
         """Note that a machine has answered the last :class:`~.effects.ProbeAddress` of *key*."""
@@ -221,7 +205,7 @@ class Election:
     @property
     def wake_at(self) -> float:
         """When :meth:`on_timer` is due."""
-        return _NOW if self._changed else self._tick
+        return 0.0 if self._changed else self._tick
 
     def on_timer(self, now: float) -> list[out.Effect]:
         """Give the instances what has changed, and ask the peers once a second."""
@@ -234,9 +218,9 @@ class Election:
 
     def on_beat(self, now: float) -> "list[out.Effect | links.Effect]":
         """Test the links, and send the heartbeats."""
-        if (watch := self._watch) is None:
+        if (watch := self.peers.watch) is None:
             return []
-        mute = [key for key in self._mute if self._router.instances[key].state is State.MASTER]
+        mute = [key for key in self.mute if self._router.instances[key].state is State.MASTER]
         effects: list[out.Effect | links.Effect] = [*watch.test(self._router, set(mute), now)]
         self._is_published = self._is_published and not watch.changed
         self._changed |= watch.changed
@@ -250,7 +234,7 @@ class Election:
         self, adverts: Collection[tuple[InstanceKey, int, Address]], now: float
     ) -> "list[links.Effect]":
         """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
-        if (watch := self._watch) is None:
+        if (watch := self.peers.watch) is None:
             return []
         instances = self._router.instances
         masters = {
@@ -258,11 +242,11 @@ class Election:
             for key, _, _ in adverts
             if key in instances and instances[key].state is State.MASTER
         }
-        return [*watch.on_sent(adverts, masters, self._mute, now)]
+        return [*watch.on_sent(adverts, masters, self.mute, now)]
 
     def on_last_beat(self, now: float) -> "list[links.Effect]":
         """Return the heartbeats of a director whose instances have stopped."""
-        return [*self._watch.report(self._own, now)] if self._watch else []
+        return [*self.peers.watch.report(self._own, now)] if self.peers.watch else []
 
     def on_advert(self, key: InstanceKey, source: Address, priority: int) -> list[out.Effect]:
         """Handle an advert before the instance does; a repeated one only if that cannot send."""
@@ -271,7 +255,7 @@ class Election:
             return []
         seat.other_master.on_advert(source, priority)
         has_stayed, seat.stays = seat.stays, False
-        if key not in self._mute:
+        if key not in self.mute:
             return []
         # The other master gets no adverts from here and will never yield, so this one must.
         # That is only a preference: perhaps no other director can serve.
@@ -288,10 +272,10 @@ class Election:
     def on_due(self, key: InstanceKey, now: float) -> list[out.Effect]:
         """Delay the take-over of *key* if necessary; call :meth:`review` first."""
         instance, seat = self._router.instances[key], self._seats[key]
-        answered = seat.take_answer()
+        answered, seat.is_answered = seat.is_answered, False
         if instance.state is not State.BACKUP or instance.installing or instance.deadline() > now:
             return []
-        found = self._watch.postpone(instance, now) if self._watch else None
+        found = self.peers.watch.postpone(instance, now) if self.peers.watch else None
         before, links = seat.waiting.delayed_for(now), Delay(*found) if found else None
         if seat.flapping:
             links = links or seat.waiting.for_first_answer(instance, now)
@@ -315,15 +299,15 @@ class Election:
             if message.kind == wire.QUESTION:
                 question = msgspec.msgpack.decode(message.content, type=Question)
                 return self._on_question(key, message, question, now)
-            answer = msgspec.msgpack.decode(message.content, type=Answer)
+            answer = readiness.read_answer(message.content)
         except msgspec.DecodeError:
             return []
-        if self._inquiry.on_answer(key, source, answer, now):
+        if self.inquiry.on_answer(key, source, answer, now):
             seat = self._seats[key]
             if not seat.excluded.isdisjoint(answer.excluded):
                 seat.peers.add(source)
-            if self._watch is not None:
-                self._watch.on_peer_answer(key, now)
+            if self.peers.watch is not None:
+                self.peers.watch.on_peer_answer(key, now)
             self._changed |= self._active if answer.services else {key}
         return []
 
@@ -331,39 +315,26 @@ class Election:
         self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
     ) -> list[out.Effect]:
         effects = self.review(now)
-        self._inquiry.on_question(key, message, question, now)
+        self.inquiry.on_question(key, message, question, now)
         if question.with_services:
             return [*effects, out.NeedServices()]
-        return [*effects, *self._inquiry.answer(key, self._answer(key), now, message.sender)]
+        return [*effects, *self.inquiry.answer(key, self._answer(key), now, message.sender)]
 
     def on_services(self, names: Collection[str], problem: str, now: float) -> list[out.Effect]:
         """Handle what the IPVS process serves, and why it may lose connections."""
-        self._peers.on_served(Served(names, problem, now))
+        self.peers.served = Served(names, problem, now)
         self._changed |= self._active
-        effects = self.review(now)
-        answers = {key: self._answer(key) for key in self._inquiry.waiting if key in self._seats}
-        return [*effects, *self._inquiry.answer_fully(answers, Services.of(names, problem))]
+        effects, own = self.review(now), Services.of(names, problem)
+        return [*effects, *self.inquiry.answer_fully(self._seats, self._answer, own)]
 
     def on_stranger(self, key: InstanceKey, source: Address, now: float) -> list[out.Effect]:
         """Ask whether a master with other addresses has the same excluded ones."""
-        seat, has_answered = self._seats[key], source in self._inquiry.answers(key, now)
+        seat, has_answered = self._seats[key], source in self.inquiry.answers(key, now)
         pause = STRANGER_INTERVAL if has_answered else QUESTION_INTERVAL / 2
         if not seat.excluded or now < seat.stranger_queried + pause:
             return []
         seat.stranger_queried = now
-        return [*self._inquiry.query([key], now)]
-
-    def query(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
-        """Ask the peers for their conditions, for a command or a stop."""
-        return [*self._inquiry.query(keys, now, old_too=keys)]
-
-    def follow_peers(self, key: InstanceKey, now: float) -> list[out.Effect]:
-        """Ask the peers of *key*; they also send each change in the next seconds."""
-        return [*self._inquiry.query([key], now)]
-
-    def query_services(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
-        """Ask the peers and this director what they serve, for a command."""
-        return [*self._inquiry.query_services(keys, now)]
+        return [*self.inquiry.query([key], now)]
 
     # -- what others ask
 
@@ -375,23 +346,9 @@ class Election:
         """Return what this director publishes about the resources of *key*."""
         return self._seats[key].resources if key in self._seats else None
 
-    def answers(self, key: InstanceKey, now: float) -> dict[Address, Answered]:
-        """Return the recent answers of the peers of *key*, by their sources."""
-        return self._inquiry.answers(key, now)
-
-    def unanswered(
-        self, keys: Iterable[InstanceKey], since: float, now: float
-    ) -> list[InstanceKey]:
-        """Return the *keys* for which no peer has answered after *since*."""
-        return [key for key in keys if not self._peers.answers(key, since, now)]
-
-    def have_services(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
-        """Return whether this director and the peers of *keys* have said what they serve."""
-        return self._peers.have_services(keys, since, now)
-
     def greatest_loss(self, keys: Iterable[InstanceKey], now: float) -> int | None:
         """Return the most priority that a peer of *keys* has lost; ``None`` without answers."""
-        answers = (found for key in keys for found in self._inquiry.answers(key, now).values())
+        answers = (found for key in keys for found in self.inquiry.answers(key, now).values())
         return max((found.condition.lowered for found in answers), default=None)
 
     def known_peers(self, key: InstanceKey) -> Collection[Address]:
@@ -400,9 +357,9 @@ class Election:
 
     def defends(self, key: InstanceKey) -> bool:
         """Return False if another machine may be right to claim the addresses of *key*."""
-        evidence = self._watch.evidence.get(key) if self._watch else None
+        evidence = self.peers.watch.evidence.get(key) if self.peers.watch else None
         has_copies = bool(evidence and evidence.copies(mute=True))
-        return key not in self._mute or has_copies or self._seats[key].stays
+        return key not in self.mute or has_copies or self._seats[key].stays
 
     def up_since(self, key: InstanceKey) -> float | None:
         """Return when the instance *key* left INIT or FAULT."""
@@ -418,26 +375,15 @@ class Election:
         criterion = Criterion.HANDED_OVER if seat.handover else Criterion.PROOF
         return seat.wait or f"it {criterion.value}"
 
-    def has_successor(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
-        """Return whether a peer could take over any of *keys*, by its answer after *since*."""
-        return bool(self._peers.successors(keys, since, now))
+    def has_successor(self, key: InstanceKey, since: float, now: float) -> bool:
+        """Return whether a peer could take *key* over; a sync group moves only as a whole."""
+        members = self._router.unit(key)
+        return all(self.peers.has_successor(member.key, since, now) for member in members)
 
-    def successors(
-        self, keys: Iterable[InstanceKey], since: float, now: float
-    ) -> list[InstanceKey]:
-        """Return the *keys* that a peer could take over; a sync group moves only as a whole."""
-        ready = dict.fromkeys(self._peers.successors(keys, since, now))
-        return [key for key in ready if all(other.key in ready for other in self._router.unit(key))]
-
-    def doubts(self, keys: Iterable[InstanceKey], since: float, now: float) -> list[Doubt]:
-        """Return what speaks against a handover of *keys*; call :meth:`review` first."""
-        found = []
-        for key in keys:
-            # What its priority has fallen by as master no longer counts once it is backup.
-            health, instance = Health.of(self._router.unit(key)), self._router.instances[key]
-            own = replace(self._own[key], lowered=health.lowered)
-            found.append(self._peers.doubt(instance, own, health.failures, since, now))
-        return [*filter(None, found)]
+    def doubt(self, key: InstanceKey, since: float, now: float) -> Doubt | None:
+        """Return what speaks against a handover of *key*; call :meth:`review` first."""
+        health, instance = Health.of(self._router.unit(key)), self._router.instances[key]
+        return self.peers.doubt(instance, self._own[key], health, since, now)
 
     # -- conditions
 
@@ -460,32 +406,32 @@ class Election:
 
     def _review_unit(self, members: tuple[Instance, ...], now: float) -> Iterator[out.Effect]:
         health, first = Health.of(members), members[0]
-        evidence = self._watch.evidence.get(first.key) if self._watch else None
+        evidence = self.peers.watch.evidence.get(first.key) if self.peers.watch else None
+        reach, proof, lost, link_wait = evidence.findings if evidence else _NO_FINDINGS
         seats = [self._seats[member.key] for member in members]
         waits = [seat.waiting.reason(self._facts, now) or seat.problem for seat in seats]
         flaps = [seat.flapping for seat in seats if seat.flapping]
-        if flaps and all(self._peers.has_master(member.key, now) for member in members):
+        if flaps and all(self.peers.has_master(member.key, now) for member in members):
             waits += flaps
-        wait = next(filter(None, waits), "") or (evidence.findings.wait if evidence else "")
-        order = self._seats[first.key].handover
-        fallen = self._seats[first.key].fall.of(first, now)
+        wait = next(filter(None, waits), link_wait)
+        order, fallen = seats[0].handover, seats[0].fall.of(first, now)
         _set_membership(self._fallen, first.key, is_member=bool(fallen))
-        shared = Condition(
-            master=first.state is State.MASTER,
-            able=health.able and first.key not in self._stopped,
-            impaired=health.impaired,
-            lowered=health.lowered + fallen,  # so a new failure outweighs an equal one of a peer
-            leaving=order is not None and order.leaving,
-            handed_over=order is not None,
-        )
-        shared = replace(shared, waits=bool(wait or health.starting) and not shared.master)
-        lost = ""
-        if evidence is not None:
-            reach, proof, lost, _ = evidence.findings
-            shared = replace(shared, reach=reach, proof=proof)
-        for member in members:
-            key, seat = member.key, self._seats[member.key]
-            own = replace(shared, source=member.source, priority=member.tracking.priority.total)
+        is_master = first.state is State.MASTER
+        for member, seat in zip(members, seats, strict=True):
+            key = member.key
+            own = Condition(
+                member.source,
+                member.tracking.priority.total,
+                is_master,
+                able=health.able and first.key not in self._stopped,
+                reach=reach,
+                impaired=health.impaired,
+                lowered=health.lowered + fallen,  # so a new failure outweighs an equal old one
+                proof=proof,
+                leaving=order is not None and order.leaving,
+                waits=bool(wait or health.starting) and not is_master,
+                handed_over=order is not None,
+            )
             yield from self._report_wait(member, wait, now)
             is_new = (own, health.failures) != (self._own.get(key), seat.failures)
             self._own[key], seat.failures = own, health.failures
@@ -493,14 +439,14 @@ class Election:
             self._is_published &= not is_new
             is_new |= seat.resources != seat.published
             seat.published = seat.resources
-            if is_new and self._inquiry.is_followed(key, now):
-                yield from self._inquiry.answer(key, self._answer(key), now)
+            if is_new and self.inquiry.askers(key, now):
+                yield from self.inquiry.answer(key, self._answer(key), now)
             is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
             asks = own.able and (is_low or (bool(wait or flaps) and not own.master))
             _set_membership(self._active, key, is_member=asks)
             standing = None
             if asks or evidence is not None:
-                peers = self._peers.compared(member, own, seat.handover, now)
+                peers = self.peers.compared(member, own, seat.handover, now)
                 may_resign = seat.handover is not None and seat.handover.may_resign(peers)
                 standing = Standing(own, peers, lost if member is first else "", may_resign)
             if standing != member.standing:
@@ -510,7 +456,7 @@ class Election:
         key, seat = instance.key, self._seats[instance.key]
         is_overdue = instance.plain_deadline <= now
         if is_overdue and seat.wait and not wait and seat.waiting.lacking and not seat.handover:
-            yield out.WaitExpired(key, seat.waiting.lacking)
+            yield out.WaitExpired(key, " and ".join(seat.waiting.lacking))
         seat.wait = wait if instance.state is not State.MASTER else ""
         is_kept = is_overdue and bool(wait or seat.handover or self._own[key].is_kept_back)
         before, seat.reported = seat.reported, self.wait_of(key, now) if is_kept else ""
@@ -519,16 +465,16 @@ class Election:
 
     def _poll(self, keys: Collection[InstanceKey], now: float) -> Iterator[out.Effect]:
         kept = {key for key in keys if self._own[key].is_kept_back}
-        yield from self._inquiry.query(sorted(keys), now, old_too=kept)
+        yield from self.inquiry.query(sorted(keys), now, old_too=kept)
         returning = [
             key
             for key in sorted(kept)
             if (own := self._own[key]).handed_over and own.master and not own.leaving
-            if any(not last.answer.problem for last in self._inquiry.answers(key, now).values())
+            if any(not last.answer.problem for last in self.inquiry.answers(key, now).values())
         ]
         if returning and now - self._services_queried >= 0.9 * SERVICES_INTERVAL:
             self._services_queried = now
-            yield from self._inquiry.query_services(returning, now)
+            yield from self.inquiry.query_services(returning, now)
 
     def _answer(self, key: InstanceKey) -> Answer:
         instance, seat, own = self._router.instances[key], self._seats[key], self._own[key]
@@ -542,10 +488,12 @@ class Election:
             readiness.shortened(problem),
             bool(own.lowered),
             condition=own,
-            failures=readiness.shortened(seat.failures),
+            failures=readiness.shortened(", ".join(seat.failures)),
             excluded=tuple(sorted(seat.excluded))[: readiness.MAX_EXCLUDED],
             resources=seat.resources,
-            has_rival=key in self._rivals,
+            has_rival=key in self.rivals,
+            failed=readiness.numbers_of_names(seat.failures),
+            lacks_orders=bool(seat.wait) and seat.waiting.lacking == ("orders",),
         )
 
 

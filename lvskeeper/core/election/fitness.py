@@ -6,13 +6,9 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.wire.readiness import HANDED_OVER, IMPAIRED, IN_FAULT, STARTING
 
 FULL: Final = "its conntrack table is full"
-STARTING: Final = "is still starting"
-IN_FAULT: Final = "is in FAULT"
-IMPAIRED: Final = "is impaired"
-HANDED_OVER: Final = "is handed over itself; run `lvskeeper handover --cancel` there"
-"""These four begin the problems in answers. Older versions have no other way to say them."""
 
 _DERIVED: Final = frozenset({
     FaultKind.SILENT_LINK, FaultKind.UNUSABLE_LINK, FaultKind.NO_IP, FaultKind.HANDOVER,
@@ -35,15 +31,13 @@ class Facts(NamedTuple):
     @property
     def problem(self) -> str:
         """Why it should not replace a master that works, however long that takes."""
-        if self.conntrack_full:
-            return FULL
-        return self.problems[0] if self.problems else ""
+        return FULL if self.conntrack_full else next(iter(self.problems), "")
 
-    def lacking(self, recovered_at: float) -> str:
+    def lacking(self, recovered_at: float) -> tuple[str, ...]:
         """Return what it lacks of the master; orders may have been given during a fault."""
         has_orders = self.orders_at is not None and self.orders_at >= recovered_at
         lacks = {"connections": self.lacks_connections, "orders": not has_orders}
-        return " and ".join(what for what, is_lacking in lacks.items() if is_lacking)
+        return tuple(what for what, is_lacking in lacks.items() if is_lacking)
 
 
 @final
@@ -54,7 +48,7 @@ class Health(NamedTuple):
     impaired: bool
     starting: bool
     lowered: int
-    failures: str
+    failures: tuple[str, ...]
     """The tracked objects that lower its priority."""
 
     @classmethod
@@ -75,7 +69,7 @@ class Health(NamedTuple):
         )
         losses = {term.id: term.value for member in members for term in member.tracking.losses}
         starting = any(member.tracking.waiting for member in members)
-        names = ", ".join(dict.fromkeys(map(str, losses)))
+        names = tuple(dict.fromkeys(map(str, losses)))
         return cls(able and not stuck, impaired, starting, sum(losses.values()), names)
 
 

@@ -69,8 +69,8 @@ class Handover:
             is_worth = not has_failed and self.hands_back
             self._assumes_peer = self.terms.unchecked and is_worth
 
-    def counted(self, peer: Condition, own: Condition) -> Condition:
-        """Return *peer* without the accepted failures; a later one counts beside any of *own*.
+    def counted(self, peer: Condition) -> Condition:
+        """Add to *peer* whether its failures were accepted, or have come after the order.
 
         The loss is the same for all members of a sync group. An older version has only a flag for
         it, so there the priority shows a further failure.
@@ -82,8 +82,8 @@ class Handover:
             first = present if self.terms.known_loss is None else (-self.terms.known_loss, 0)
             best = self._best[peer.source] = max(self._best.get(peer.source, first), present)
             if peer.lowered and present < best:
-                return replace(peer, lowered=own.lowered + peer.lowered)
-        return replace(peer, lowered=0) if peer.lowered <= self._accepted else peer
+                return replace(peer, has_new_failure=True)
+        return replace(peer, is_excused=peer.lowered <= self._accepted)
 
     def may_resign(self, peers: Iterable[Condition]) -> bool:
         """Return whether the master may leave before one of the *peers* has taken over.

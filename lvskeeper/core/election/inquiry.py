@@ -4,14 +4,14 @@ A director asks only while its own condition could count against it, so a pair a
 sends nothing but adverts. While questions arrive, each change of the condition is sent at once.
 """
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Container, Iterable, Iterator
 from itertools import count
 from math import inf
 from typing import Final, NamedTuple, final
 
 import msgspec
+from msgspec.structs import replace
 
-from lvskeeper.core.election import fitness
 from lvskeeper.core.election.effects import NeedServices, SendMessage
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.types import InstanceKey
@@ -109,17 +109,15 @@ class Inquiry:
             return False
         found = self._answers[key] = self.answers(key, now)
         if source in found or len(found) < MAX_PEERS:
-            found[source] = Answered(answer, answer.condition or _inferred(answer, source), now)
+            found[source] = Answered(answer, answer.condition_from(source), now)
             if answer.services is not None:
                 self.services[source] = answer.services, now
         return True
 
-    def answers(self, key: InstanceKey, now: float) -> dict[Address, Answered]:
-        """Return the answers that count, by their sources."""
-        found = self._answers.get(key, {})
-        return {
-            source: last for source, last in found.items() if now - last.received <= ANSWER_TIMEOUT
-        }
+    def answers(self, key: InstanceKey, now: float, since: float = -inf) -> dict[Address, Answered]:
+        """Return the answers that count and have come after *since*, by their sources."""
+        found, oldest = self._answers.get(key, {}), max(since, now - ANSWER_TIMEOUT)
+        return {source: last for source, last in found.items() if last.received >= oldest}
 
     # -- questions of the peers
 
@@ -127,48 +125,36 @@ class Inquiry:
         self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
     ) -> None:
         """Note *question*, so that its sender gets this and further answers."""
-        askers = self._askers[key] = self._recent_askers(key, now)
+        askers = self._askers[key] = self.askers(key, now)
         if message.sender in askers or len(askers) < MAX_PEERS:
             askers[message.sender] = asker = _Asker(question, message.unsummed, now)
             if question.with_services:
                 self._waiting[key, message.sender] = asker
 
-    def is_followed(self, key: InstanceKey, now: float) -> bool:
-        """Return whether a peer follows the condition of *key*."""
-        return key in self._askers and bool(self._recent_askers(key, now))
-
     def answer(
         self, key: InstanceKey, answer: Answer, now: float, only: bytes | None = None
     ) -> Iterator[SendMessage]:
         """Send *answer* to the peers that follow the condition of *key*, or *only* to one."""
-        for sender, asker in self._recent_askers(key, now).items():
+        for sender, asker in self.askers(key, now).items():
             if only in {None, sender}:
                 yield self._reply(key, asker, answer)
 
     def answer_fully(
-        self, answers: dict[InstanceKey, Answer], services: Services
+        self, keys: Container[InstanceKey], answer: Callable[[InstanceKey], Answer], own: Services
     ) -> Iterator[SendMessage]:
-        """Send the *answers* that have waited for the *services* of this director."""
+        """Send the answers for *keys* that have waited for the *own* services."""
         waiting, self._waiting = self._waiting, {}
         for (key, _), asker in waiting.items():
-            if key in answers:
-                yield self._reply(
-                    key, asker, msgspec.structs.replace(answers[key], services=services)
-                )
+            if key in keys:
+                yield self._reply(key, asker, replace(answer(key), services=own))
 
-    @property
-    def waiting(self) -> set[InstanceKey]:
-        """The instances whose answers wait for the IPVS process."""
-        return {key for key, _ in self._waiting}
-
-    def _recent_askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
-        found = self._askers.get(key, {})
-        return {
-            sender: last for sender, last in found.items() if now - last.received <= ANSWER_TIMEOUT
-        }
+    def askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
+        """Return the peers that follow the condition of *key*."""
+        found, oldest = self._askers.get(key, {}), now - ANSWER_TIMEOUT
+        return {sender: last for sender, last in found.items() if last.received >= oldest}
 
     def _reply(self, key: InstanceKey, asker: _Asker, answer: Answer) -> SendMessage:
-        numbered = msgspec.structs.replace(answer, serial=asker.question.serial)
+        numbered = replace(answer, serial=asker.question.serial)
         return self._message(key, wire.ANSWER, numbered, unsummed=asker.unsummed)
 
     def _message(
@@ -176,15 +162,3 @@ class Inquiry:
     ) -> SendMessage:
         data = msgspec.msgpack.encode(content)
         return SendMessage(key, wire.PeerMessage(kind, self._sender, data, unsummed=unsummed))
-
-
-def _inferred(answer: Answer, source: Address) -> Condition:
-    """Return the condition of a version that names only its problem."""
-    return Condition(
-        source,
-        answer.priority,
-        able=not answer.problem.startswith((fitness.STARTING, fitness.IN_FAULT)),
-        impaired=answer.problem.startswith(fitness.IMPAIRED),
-        lowered=int(answer.lowered),
-        handed_over=answer.problem == fitness.HANDED_OVER,
-    )

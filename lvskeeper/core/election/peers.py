@@ -2,16 +2,18 @@
 
 from collections.abc import Callable, Collection, Iterable
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import TYPE_CHECKING, NamedTuple, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.election.fitness import Health
 from lvskeeper.core.election.handover import Handover
 from lvskeeper.core.election.inquiry import SERVICES_TIMEOUT, Answered, Inquiry
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.order import Condition, outranks, successor
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.wire.readiness import Answer, Resources, missing_services
+from lvskeeper.core.vrrp.wire import readiness
+from lvskeeper.core.vrrp.wire.readiness import Answer, Resources, Services, missing_services
 from lvskeeper.units import Address
 
 if TYPE_CHECKING:
@@ -27,10 +29,11 @@ class Doubt(NamedTuple):
     """Empty if no peer has answered."""
     problem: str = ""
     """Of the instance there, as a clause without subject."""
-    services: tuple[str, ...] = ()
+    services: Collection[str] = ()
     """What the directors lack to keep the virtual servers and their connections, as sentences."""
     lowered: int = 0
     """The priority that the peer has lost."""
+    lacks_orders: bool = False
 
 
 @final
@@ -49,28 +52,18 @@ class PeerConditions:
     def __init__(
         self, inquiry: Inquiry, resources: Callable[[InstanceKey], Resources | None]
     ) -> None:
-        self._inquiry: Final = inquiry
-        self._resources: Final = resources
-        self._watch: LinkWatch | None = None
-        self._served = Served()
-
-    def follow_links(self, watch: "LinkWatch | None") -> None:
-        """Use the heartbeats of *watch* from now on."""
-        self._watch = watch
-
-    def on_served(self, served: Served) -> None:
-        """Note what this director serves."""
-        self._served = served
+        self._inquiry, self._resources = inquiry, resources
+        self.watch: LinkWatch | None = None
+        """The evidence of ``watch_links``, if the file has the keyword."""
+        self.served = Served()
 
     def published(self, key: InstanceKey, own: Condition, now: float) -> dict[Address, Condition]:
         """Return the conditions by their sources. Links count only by heartbeats."""
-        answers = {
-            source: replace(found.condition, source=source, reach=own.reach, proof=own.proof)
-            for source, found in self._inquiry.answers(key, now).items()
-        }
-        if self._watch is None or key not in self._watch.evidence:
+        answered = self._inquiry.answers(key, now)
+        answers = {source: _with_links(found, source, own) for source, found in answered.items()}
+        if self.watch is None or key not in self.watch.evidence:
             return answers
-        return answers | {peer.source: peer for peer in self._watch.conditions(key, answers, now)}
+        return answers | {peer.source: peer for peer in self.watch.conditions(key, answers, now)}
 
     def compared(
         self, instance: Instance, own: Condition, order: Handover | None, now: float
@@ -79,61 +72,46 @@ class PeerConditions:
         peers = [*self.published(instance.key, own, now).values()]
         if order is None:
             return tuple(peers)
-        peers = [order.counted(peer, own) for peer in peers]
+        peers = [*map(order.counted, peers)]
         if own.master and not own.leaving:
             # It gives the role back only to a peer that would pass the command's test again.
             answers = self._inquiry.answers(instance.key, now)
             since = max(now - SERVICES_TIMEOUT, instance.since)
             for at, peer in enumerate(peers):
-                found = answers.get(peer.source)
-                if found is None:
-                    is_ready = order.terms.unchecked
-                else:
-                    is_ready = not any(self._lacks(instance, found, since))
-                if not (is_ready and order.hands_back):
-                    peers[at] = replace(peer, master=False, waits=True)
+                last, unchecked = answers.get(peer.source), order.terms.unchecked
+                is_ready = not any(self._lacks(instance, last, since)) if last else unchecked
+                peers[at] = replace(peer, is_refused=not (is_ready and order.hands_back))
         return tuple(peers or filter(None, [order.assumed(own)]))
 
     def doubt(
-        self, instance: Instance, own: Condition, failures: str, since: float, now: float
+        self, instance: Instance, links: Condition, health: Health, since: float, now: float
     ) -> Doubt | None:
         """Return what speaks against a handover of *instance*, by the answers after *since*.
 
-        The peer must outrank this director as it would be with the order, and not impaired. Its
-        own *failures* excuse only the same ones there.
+        The peer must outrank a handed-over master with these *links*. The failures in its own
+        *health* excuse only the same ones there.
         """
-        key, own = instance.key, replace(own, impaired=False, leaving=False, handed_over=True)
-        answers, published = self.answers(key, since, now), self.published(key, own, now)
-        peers = {
-            source: replace(
-                found.condition,
-                source=source,
-                reach=published[source].reach,
-                proof=published[source].proof,
-            )
-            for source, found in answers.items()
-        }
-        lacks = {source: self._lacks(instance, found, since) for source, found in answers.items()}
-        counted = [replace(peer, waits=peer.waits or any(lacks[at])) for at, peer in peers.items()]
-        if (best := successor(counted) or next(iter(counted), None)) is None:
+        key, reach, proof, loss = instance.key, links.reach, links.proof, health.lowered
+        own = Condition(master=True, reach=reach, lowered=loss, proof=proof, handed_over=True)
+        answers, published = self._inquiry.answers(key, now, since), self.published(key, own, now)
+        peers = []
+        for source, found in answers.items():
+            peer, failed = _with_links(found, source, published[source]), found.answer.failed
+            is_shared = failed and failed <= readiness.numbers_of_names(health.failures)
+            is_new, lacks = peer.lowered > 0 and not is_shared, self._lacks(instance, found, since)
+            peers.append(replace(peer, is_refused=any(lacks), has_new_failure=is_new))
+        if (best := successor(peers) or next(iter(peers), None)) is None:
             return Doubt(key)
-        answer, (problem, services) = answers[best.source].answer, lacks[best.source]
-        if not set(answer.failures.split(", ")).issubset(failures.split(", ")):
-            own = replace(own, lowered=0)
         if outranks(best, own) is not None:
             return None
-        problem = answer.problem or problem or _why_not(peers[best.source], answer, own)
-        return Doubt(key, answer.name, problem, services, best.lowered)
+        answer = answers[best.source].answer
+        problem, services = self._lacks(instance, answers[best.source], since)
+        problem = answer.problem or problem or _why_not(best, answer, own)
+        return Doubt(key, answer.name, problem, services, best.lowered, answer.lacks_orders)
 
-    def successors(
-        self, keys: Iterable[InstanceKey], since: float, now: float
-    ) -> list[InstanceKey]:
-        """Return those *keys* that a peer could take over, by its answer after *since*."""
-        return [
-            key
-            for key in keys
-            if successor(found.condition for found in self.answers(key, since, now).values())
-        ]
+    def has_successor(self, key: InstanceKey, since: float, now: float) -> bool:
+        """Return whether a peer could take *key* over, by its answer after *since*."""
+        return any(last.condition.able for last in self._inquiry.answers(key, now, since).values())
 
     def has_master(self, key: InstanceKey, now: float) -> bool:
         """Return whether a peer answers that it is the master of *key*, and gets the clients."""
@@ -142,39 +120,34 @@ class PeerConditions:
 
     def have_services(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
         """Return whether this director and the peers of *keys* have said what they serve."""
-        sources = {source for key in keys for source in self.answers(key, since, now)}
-        found = self._inquiry.services
-        return self._served.received >= since and all(
-            source in found and found[source][1] >= since for source in sources
-        )
+        sources = {source for key in keys for source in self._inquiry.answers(key, now, since)}
+        return all(self._services(source, since) for source in sources)
 
-    def answers(self, key: InstanceKey, since: float, now: float) -> dict[Address, Answered]:
-        """Return the answers for *key* that have come after *since*."""
-        answers = self._inquiry.answers(key, now)
-        return {source: found for source, found in answers.items() if found.received >= since}
+    def _services(self, source: Address, since: float) -> Services | None:
+        theirs, received = self._inquiry.services.get(source, (None, -inf))
+        return theirs if min(received, self.served.received) >= since else None
 
-    def _lacks(
-        self, instance: Instance, found: Answered, since: float
-    ) -> tuple[str, tuple[str, ...]]:
+    def _lacks(self, instance: Instance, found: Answered, since: float) -> tuple[str, list[str]]:
         """Return how a peer differs from this director: in its instance, and in its services."""
-        answer, own = found.answer, self._served
-        theirs, received = self._inquiry.services.get(found.condition.source, (None, -inf))
-        if theirs is None or min(received, own.received) < since:
+        answer, own = found.answer, self.served
+        if (theirs := self._services(found.condition.source, since)) is None:
             missing = [f"{answer.name} has not said which virtual servers it serves"]
         else:
             missing = [*missing_services(own.names, answer.name, theirs)]
             missing += filter(None, [own.problem])
         needed = self._resources(instance.key)
-        count = answer.resources.count if answer.resources else 0
-        if needed and count is not None and count < (needed.count or 0):
-            return "lacks a vrrp_resource of this director", tuple(missing)
-        is_same = answer.instance == instance.spec.number
-        return "" if is_same else "has other addresses", tuple(missing)
+        names = answer.resources.names if answer.resources else frozenset()
+        if needed and names is not None and not names.issuperset(needed.names or ()):
+            return "lacks a vrrp_resource of this director", missing
+        return "" if answer.instance == instance.spec.number else "has other addresses", missing
+
+
+def _with_links(found: Answered, source: Address, links: Condition) -> Condition:
+    return replace(found.condition, source=source, reach=links.reach, proof=links.proof)
 
 
 def _why_not(peer: Condition, answer: Answer, own: Condition) -> str:
-    if outranks(peer, own) is not None:
-        return ""
-    if (criterion := outranks(own, peer)) is not None:
+    if (criterion := outranks(own, peer)) and not peer.is_refused:
         return criterion.value
-    return f"has a lower priority, because {answer.failures or 'a tracked object'} has failed"
+    cause = answer.failures or "a tracked object"
+    return f"has a lower priority, because {cause} has failed" if peer.loss > own.loss else ""

@@ -13,7 +13,6 @@ from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.timers import FIRST_ADVERT
 from lvskeeper.core.vrrp.states import Cause, State
 
-LACKS: Final = "it does not have the master's {} yet"
 CATCH_UP_TIMEOUT: Final = 60.0
 """Seconds. A switch port with spanning tree may need 50 s before it forwards."""
 PROBES: Final = 3
@@ -42,7 +41,7 @@ class Waiting:
     def __init__(self) -> None:
         self.up_since: float | None = None
         """When the instance left INIT or FAULT."""
-        self.lacking = ""
+        self.lacking: tuple[str, ...] = ()
         """What it lacks of the master's state, also after the wait has expired."""
         self._recovered_at = self._master_until = -inf
         self._lacking_since = inf
@@ -67,7 +66,7 @@ class Waiting:
         self._lacking_since = min(self._lacking_since, now) if self.lacking else inf
         if facts.problem or not self.lacking or now - self._lacking_since >= CATCH_UP_TIMEOUT:
             return facts.problem
-        return LACKS.format(self.lacking)
+        return f"it does not have the master's {' and '.join(self.lacking)} yet"
 
     def delayed_for(self, now: float) -> str:
         """Return why its take-over is delayed; empty if it is not."""

@@ -7,11 +7,12 @@ The router gives a :class:`Chain` the role and what the peers have answered, run
 from collections.abc import Collection, Mapping, Sequence
 from enum import Enum
 from math import inf
+from operator import attrgetter
 from typing import Final, NamedTuple, final
 
-from lvskeeper.core.resources.resource import Action, Phase, Resource
-from lvskeeper.core.vrrp.order import Condition
-from lvskeeper.core.vrrp.wire.readiness import Resources
+from lvskeeper.core.resources.resource import MAX_DOUBLINGS, Action, Phase, Resource
+from lvskeeper.core.vrrp.order import Condition, successor
+from lvskeeper.core.vrrp.wire.readiness import Resources, numbers_of_names
 from lvskeeper.units import Address
 
 PEER_TIMEOUT: Final = 2.5
@@ -22,6 +23,10 @@ ANSWER_TIME: Final = 0.2
 """Seconds that a new master gives its peers for their first answer."""
 MARK_TIMEOUT: Final = 45.0
 """Seconds for which a failed start counts against a backup while the master serves well."""
+RETURN_TIMEOUT: Final = 900.0
+"""The same for a backup that may then replace a master that works. It doubles with each failure."""
+TURN_INTERVAL, MAX_TURN_INTERVAL = 60.0, 240.0
+"""Seconds that a master whose start fails has until the next director tries; they grow."""
 
 
 @final
@@ -60,15 +65,7 @@ class Peer(NamedTuple):
 
     resources: Resources
     received: float
-    lead: int
-    """By how much its priority is higher than that of this director."""
     condition: Condition
-
-    @property
-    def serves_well(self) -> bool:
-        """Whether its resources work, and a director that waits would leave the role to it."""
-        found = self.condition
-        return self.resources.work and not (found.impaired or found.lowered or found.is_kept_back)
 
 
 @final
@@ -79,17 +76,14 @@ class Chain:
         """With *has_served*, a reload has brought the resources to a master."""
         self.resources: Sequence[Resource] = ()
         self.role, self.mark, self.culprit = Role.OPEN, Mark.NONE, ""
-        self.is_unfit = False
-        """Whether this director would lose the role even without its resources."""
-        self.would_preempt = False
-        """Whether only its mark keeps it from replacing a healthy master."""
-        self._role_since = now
+        self.own, self.preempts = Condition(), False
+        """The condition of this director apart from its resources, and whether it preempts."""
+        self._role_since, self._master_failed_at = now, inf
         self._peers: Collection[Peer] = ()
         self._starts, self._starts_of_peers = 0, dict[Address, int]()
         self._has_worked = has_served
         """Whether they have taken effect here, and on no peer since: it is the last caller."""
-        self._has_failed_again = False
-        """Whether it has taken the role back in vain since a peer last served well."""
+        self._failed_turns = 0
 
     @property
     def stop_time(self) -> float:
@@ -101,31 +95,38 @@ class Chain:
         return [found for found in self.resources if not found.is_retired]
 
     @property
-    def _has_started(self) -> bool:
+    def _works(self) -> bool:
         return all(found.phase is Phase.STARTED for found in self._wanted)
 
     @property
-    def _works(self) -> bool:
-        return all(found.works for found in self._wanted)
+    def _failed(self) -> list[Resource]:
+        return [found for found in self._wanted if found.failures >= found.spec.attempts]
 
-    def published(self, now: float, *, has_failed: bool) -> Resources:
-        """Return what the peers may know; with *has_failed*, the instance is not healthy."""
-        is_master = self.role is Role.MASTER
+    @property
+    def _is_unfit(self) -> bool:
+        is_lower = any(peer.condition.priority > self.own.priority for peer in self._peers)
+        return self.own.impaired or (self.own.lowered > 0 and self.preempts and is_lower)
+
+    def published(self, now: float) -> Resources:
+        """Return what the peers may know."""
+        is_master, failing = self.role is Role.MASTER, self.mark is Mark.IMPAIRED
+        has_failed = self.mark is not Mark.NONE or self._is_unfit or not self.own.able
         limit = min(self.stop_time, FAILED_STOP_TIME) if has_failed else self.stop_time
         in_time = is_master or now - self._role_since < limit
         running = [found for found in self.resources if found.may_run]
         # The stop of a removed resource may fail for ever, because its program is gone too.
         is_awaited = any(not (found.is_retired and found.failures) for found in running)
         return Resources(
-            started=is_master and self._has_started,
-            work=is_master and self._works,
-            failing=self.mark is Mark.IMPAIRED,
+            started=is_master and self._works,
+            work=is_master and all(found.is_stable for found in self._wanted),
+            failing=failing,
             may_run=bool(running),
             occupied=is_awaited and in_time,
             starts=self._starts,
             has_worked=self._has_worked,
-            unfit=self.is_unfit,
-            count=len(self._wanted),
+            unfit=self._is_unfit,
+            names=numbers_of_names(found.spec.name for found in self._wanted),
+            service_fails=any(found.spec.has_stop for found in self._failed),
         )
 
     # -- inputs
@@ -165,75 +166,75 @@ class Chain:
         self._review_mark(now)
 
     def _review_mark(self, now: float) -> None:
+        master = next((peer for peer in self._peers if peer.condition.master), None)
+        is_failing = master is not None and master.resources.failing
+        self._master_failed_at = min(self._master_failed_at, now) if is_failing else inf
         if self.role is Role.MASTER:
             self._review_as_master()
-        else:
-            self._has_worked &= not any(
-                peer.condition.master and peer.resources.has_worked for peer in self._peers
-            )
-            is_served = any(peer.serves_well for peer in self._peers)
-            self._has_failed_again &= not is_served
-            if is_served and not self.would_preempt and now - self._role_since > MARK_TIMEOUT:
-                self.mark = Mark.NONE
-            elif self.mark is Mark.IMPAIRED and self._may_try_again(now):
-                self.mark = Mark.WAITS
+        elif self.mark is not Mark.NONE:
+            self._expire_mark(master, now)
+        if master is not None and master.resources.has_worked and self.role is not Role.MASTER:
+            self._has_worked = False
         if all(found.spec.name != self.culprit for found in self._wanted):
             self.mark = Mark.NONE
-        self._has_failed_again &= self.mark is not Mark.NONE
 
     def _review_as_master(self) -> None:
         # A start counts before its check, unless starts have failed: checks may be what fails.
         peer_fails = any(peer.resources.failing for peer in self._peers)
-        is_trusted = self.mark is Mark.NONE and not peer_fails
-        self._has_worked |= self._has_started if is_trusted else self._works
-        wanted = self._wanted
-        failed = next((found for found in wanted if found.failures >= found.spec.attempts), None)
-        if failed is None:
-            self.mark = Mark.NONE if self._works else self.mark
-            return
-        # A peer without resources would never give the role back to the last caller.
-        if self._peers or not self._is_in_effect(failed):
-            is_shared = peer_fails and all(
-                peer.resources.failing for peer in self._peers if peer.condition.able
-            )
-            self._has_failed_again |= self.mark is Mark.WAITS and not is_shared
-            self.mark, self.culprit = Mark.IMPAIRED, failed.spec.name
-        self._has_worked |= any(
-            found.phase is Phase.STARTED and not found.spec.has_stop
-            for found in wanted
-            if found is not failed
-        )
+        is_trusted, wanted = self.mark is Mark.NONE and not peer_fails, self._wanted
+        self._has_worked |= is_trusted and all(found.has_begun for found in wanted)
+        if all(found.is_stable for found in wanted):
+            self.mark, self._failed_turns, self._has_worked = Mark.NONE, 0, True
+        elif failed := self._failed:
+            # A peer without resources would never give the role back to the last caller.
+            if self._peers or not self._is_in_effect(failed[0]):
+                self._failed_turns += self.mark is not Mark.IMPAIRED
+                self.mark, self.culprit = Mark.IMPAIRED, failed[0].spec.name
+            others = (found for found in wanted if found not in failed)
+            self._has_worked |= any(found.has_begun and not found.spec.has_stop for found in others)
+        elif self._works and self.mark is Mark.IMPAIRED:
+            self.mark = Mark.WAITS
 
     def _is_in_effect(self, failing: Resource) -> bool:
         """Return whether it stays here, as a cloud's address does while the API is down."""
         return self._has_worked and not failing.spec.has_stop
 
-    def _may_try_again(self, now: float) -> bool:
-        """Return whether an impaired director may replace a master that fails."""
-        rivals = [peer for peer in self._peers if peer.condition.able]
-        if not rivals or any(peer.resources.work for peer in rivals):
-            # Once only, because it also replaces a master that has merely lost some priority.
-            # keepalived and a file without resources never say that they work.
-            is_settled = bool(rivals) or now - self._role_since > PEER_TIMEOUT
-            return self.role is Role.OTHER and is_settled and not self._has_failed_again
-        # If it fails everywhere, all agree on one director, so that the role stays there. Of those
-        # without another failure it is the last caller, to which a cloud whose API is down still
-        # sends the clients, or else VRRP's choice.
-        return all(
-            peer.resources.failing
-            and (not peer.resources.unfit, peer.resources.has_worked, peer.lead)
-            < (not self.is_unfit, self._has_worked, 0)
-            for peer in rivals
-        )
+    def _expire_mark(self, master: Peer | None, now: float) -> None:
+        """Let a failed start count less with time; a *master* without resources is ``None``."""
+        age = now - self._role_since
+        if master is not None and master.resources.failing:
+            if min(age, now - self._master_failed_at) >= self._turn_interval(master):
+                self.mark = Mark.WAITS
+        elif age > RETURN_TIMEOUT * 2 ** min(self._failed_turns - 1, MAX_DOUBLINGS):
+            self.mark = Mark.NONE
+        elif master is None or master.resources.work:
+            # A director that waits also replaces a master that has merely lost some priority.
+            other = master.condition if master else Condition(impaired=True)
+            is_safe = not (other.impaired or other.lowered or other.is_kept_back)
+            would_preempt = self.preempts and other.priority < self.own.priority
+            if is_safe and not would_preempt and age > MARK_TIMEOUT:
+                self.mark, self._failed_turns = Mark.NONE, 0
+            elif is_safe or (self._failed_turns == 1 and age > PEER_TIMEOUT):
+                self.mark = Mark.WAITS
+
+    def _turn_interval(self, master: Peer) -> float:
+        """Return how long to leave the role to a *master* whose start fails too."""
+        theirs = master.resources
+        own = _apart_from_start(self.own, self._is_unfit, self._has_worked)
+        other = _apart_from_start(master.condition, theirs.unfit, theirs.has_worked)
+        if successor((other, own)) is own:
+            return 0.0
+        if theirs.service_fails:
+            return min(TURN_INTERVAL * self._failed_turns, MAX_TURN_INTERVAL)
+        # A cloud whose API is down still sends the clients to its last caller.
+        return inf if theirs.has_worked else MAX_TURN_INTERVAL
 
     # -- outputs
 
     def is_outdated(self, step: Step) -> bool:
         """Return whether the running *step* must be ended; a stop may always finish."""
-        return step.action is not Action.STOP and step.resource.phase in {
-            Phase.STOPPING,
-            Phase.STOPPED,
-        }
+        is_unwanted = step.resource.phase in {Phase.STOPPING, Phase.STOPPED}
+        return is_unwanted and step.action is not Action.STOP
 
     def waits_until(self) -> float:
         """Return until when a start waits for the stop of a peer, unless that answers again."""
@@ -255,12 +256,12 @@ class Chain:
             action = found.action_as_master
             earliest = self.waits_until() if action is Action.START else -inf
             steps.append(Step(found, action, max(found.due, earliest)))
-            if found.phase is not Phase.STARTED and not (
-                found.failures and self._is_in_effect(found)
-            ):
+            is_ready = found.phase is Phase.STARTED if found.spec.warmup else found.has_begun
+            if not is_ready and not (found.failures and self._is_in_effect(found)):
                 break
-        return min((step for step in steps if step.due < inf), key=_due, default=None)
+        return min((step for step in steps if step.due < inf), key=attrgetter("due"), default=None)
 
 
-def _due(step: Step) -> float:
-    return step.due
+def _apart_from_start(found: Condition, unfit: bool, has_worked: bool) -> Condition:
+    """Return a condition for the order if a start fails everywhere: the last caller is ready."""
+    return Condition(priority=found.priority, impaired=unfit, waits=not has_worked)

@@ -8,8 +8,10 @@ from msgspec import Struct
 
 FIRST_PAUSE, LONGEST_PAUSE = 1.0, 15.0
 """Seconds between two attempts; the pause doubles with each failure."""
+CHECK_DELAY: Final = 0.5
+"""Seconds from a start to the first check, so that a program that exits at once does not pass."""
 MAX_DOUBLINGS: Final = 5
-"""Of the pause before a resource is taken back from an unheard master."""
+"""Of the pause before a resource is taken back from another master."""
 
 
 def pause_after(failures: int) -> float:
@@ -34,6 +36,7 @@ class Phase(Enum):
     """An earlier process may have started it."""
     STARTING = "starting"
     STARTED = "started"
+    """It works: its start has succeeded, and then its check, if it has one."""
     STOPPING = "stopping"
     STOPPED = "stopped"
 
@@ -48,11 +51,15 @@ class ResourceSpec(Struct, frozen=True):
     interval: float
     timeout: float
     attempts: int
+    warmup: float = 0.0
+    """How long checks may fail after a start. With 0, nothing waits for the first check."""
 
     @property
     def time_to_give_way(self) -> float:
-        """How long a master tries a start that fails at once."""
-        return sum(map(pause_after, range(1, self.attempts)))
+        """How long a master keeps the role after the resource has ended for good."""
+        starts = sum(map(pause_after, range(1, self.attempts)))
+        checks = self.interval + (self.warmup or self.attempts * self.interval)
+        return max(starts, checks + self.has_stop * FIRST_PAUSE) if self.has_check else starts
 
 
 @final
@@ -60,15 +67,18 @@ class Resource:
     """The state of one resource."""
 
     def __init__(self, spec: ResourceSpec, now: float) -> None:
-        self.spec = spec
-        self.phase, self.since = Phase.UNKNOWN, now
-        self.due = -inf
+        self.spec, self.phase, self.since = spec, Phase.UNKNOWN, now
+        self.due, self._next = -inf, Action.CHECK
         self.failures = 0
-        """In a row. A start counts as one if the next check fails."""
+        """In a row. A warm-up that ends in vain uses up all attempts."""
         self.is_retired = False
         """Whether a reload has removed it, so that it only needs to stop."""
-        self._is_unchecked = self._is_doubted = False
+        self.is_stable = False
+        """Whether it still works a whole interval after its start."""
+        self._is_doubted = self._is_left = self._is_suspect = self._has_relapsed = False
         self._ended_at = self._doubted_at = self._started_at = -inf
+        self._first_start, self._restarts = inf, 0
+        """Of the present warm-up, and how many earlier ones have ended in a restart."""
         self._doubts = 0
         """How many commands in a row were due because of :meth:`verify`."""
 
@@ -78,15 +88,15 @@ class Resource:
         return self.spec.has_stop and self.phase is not Phase.STOPPED
 
     @property
-    def works(self) -> bool:
-        """Whether it has started, and has passed a check since, if it has one."""
-        return self.phase is Phase.STARTED and not self._is_unchecked
+    def has_begun(self) -> bool:
+        """Whether its last start has succeeded, so that it works or waits for a check."""
+        return self.phase in {Phase.STARTING, Phase.STARTED} and self._next is Action.CHECK
 
     @property
     def action_as_master(self) -> Action:
         """What a master does with it when it is due."""
-        is_checked = self.spec.has_check and self.phase in {Phase.UNKNOWN, Phase.STARTED}
-        return Action.CHECK if is_checked else Action.START
+        exists = self.spec.has_check if self._next is Action.CHECK else self.spec.has_stop
+        return self._next if exists else Action.START
 
     def want(self, now: float, *, started: bool) -> None:
         """Note which state it must reach."""
@@ -99,53 +109,94 @@ class Resource:
 
     def _begin(self, phase: Phase, now: float) -> None:
         self._enter(phase, now)
-        self.due, self.failures, self._is_unchecked = -inf, 0, False
+        self.failures, self._first_start, self._restarts = 0, inf, 0
 
     def verify(self, now: float) -> None:
         """Make its check due, or its start if it has no check."""
         if now - self._doubted_at > LONGEST_PAUSE:
             self._doubts = 0
         self._is_doubted, self._doubted_at = True, now
-        if self.phase is Phase.STARTED or self._is_unchecked:
+        if self.has_begun or self._is_left:
             # The pause grows, so that two lasting masters do not use up the quota of an API.
             self.due = min(self.due, self._ended_at + pause_after(max(1, self._doubts - 2)))
 
     def repeat_stop(self) -> None:
         """Make its stop due again, because that command has changed."""
         if self.phase is Phase.STOPPED:
-            self.phase, self.due = Phase.UNKNOWN, -inf
+            self.phase = Phase.UNKNOWN
 
     def on_begin(self) -> None:
         """Note that a command begins, which makes up for each earlier :meth:`verify`."""
         self._doubts += self._is_doubted
-        self._is_doubted = False
+        self._is_doubted = self._is_left = False
 
     def on_result(self, action: Action, now: float, *, ok: bool) -> None:
         """Note how a command has ended."""
         self._ended_at = now
-        if ok:
-            self._started_at = now if action is Action.START else self._started_at
-            self._is_unchecked = action is Action.START and self.spec.has_check
-            self.failures *= self._is_unchecked
-            self._enter(Phase.STOPPED if action is Action.STOP else Phase.STARTED, now)
-            self.due = now + self.spec.interval if self.spec.has_check else inf
-            if self._is_doubted:
-                self.verify(now)
-        elif action is Action.CHECK:
-            # After an early check, the service may still be warming up.
-            self.failures += self._is_unchecked and now >= self._started_at + self.spec.interval
+        if action is Action.STOP and self.phase is Phase.STARTING:
+            if now - self.since >= self.spec.timeout:  # its start would hang too
+                self.failures = max(self.failures, self.spec.attempts)
             self._enter(Phase.STARTING, now)
-            self.due = -inf
-        else:
-            self.failures += 1
+        elif not ok and action is Action.CHECK:
+            self._on_failed_check(now)
+        elif not ok:
             self._enter(Phase.STOPPING if action is Action.STOP else Phase.STARTING, now)
+            self.failures += 1
             self.due = now + pause_after(self.failures)
+        elif action is Action.STOP:
+            self._begin(Phase.STOPPED, now)
+        elif action is Action.START and self.spec.has_check:
+            self._started_at, self._first_start = now, min(self._first_start, now)
+            self._wait_for_check(now)
+        else:
+            self._on_success(now)
+        if self._is_doubted:
+            self.verify(now)
+
+    def _wait_for_check(self, now: float) -> None:
+        self._enter(Phase.STARTING, now, Action.CHECK)
+        self.due, age = self._started_at + self.spec.interval, now - self._first_start
+        if age < self.spec.warmup:
+            self.due = min(self.due, now + max(CHECK_DELAY, age / 20))
+
+    def _on_success(self, now: float) -> None:
+        self._enter(Phase.STARTED, now, Action.CHECK)
+        self.due, self._first_start, self._restarts = self._started_at + self.spec.interval, inf, 0
+        if now >= self.due or not self.spec.warmup:
+            self.is_stable, self._has_relapsed = True, False
+            self.due = now + self.spec.interval if self.spec.has_check else inf
+        if not self._has_relapsed:
+            self.failures = 0
+
+    def _on_failed_check(self, now: float) -> None:
+        spec, age = self.spec, now - self._first_start
+        is_late = now >= self._started_at + spec.interval
+        if self.phase is Phase.STARTED:
+            if spec.has_stop and not self._is_suspect:  # one lost probe must not stop a service
+                self._is_suspect, self.due = True, now + FIRST_PAUSE
+                return
+            self._has_relapsed = not self.is_stable
+            self.failures += self._has_relapsed
+            self._enter(Phase.STARTING, now, Action.STOP)
+        elif age < spec.warmup and not is_late:
+            self._wait_for_check(now)
+        else:
+            self._enter(Phase.STARTING, now)
+            if age >= spec.warmup > 0:
+                self.failures = max(self.failures + 1, spec.attempts)
+            elif age >= spec.warmup:
+                self.failures += is_late
+            # It may only be slow, so each restart gives it twice the time.
+            if age >= 2 ** (self._restarts + 1) * spec.warmup > 0:
+                self._next, self._first_start, self._restarts = Action.STOP, inf, self._restarts + 1
 
     def leave_to_rival(self, now: float) -> None:
         """Delay the start after a failed check, if an unheard master may take it away each time."""
         if (excess := self.failures - self.spec.attempts) > 0 and not self.spec.has_stop:
             self.due = now + self.spec.interval * 2 ** min(excess, MAX_DOUBLINGS)
+            self._is_left = True
 
-    def _enter(self, phase: Phase, now: float) -> None:
+    def _enter(self, phase: Phase, now: float, then: Action = Action.START) -> None:
+        self._next, self.due, self.is_stable, self._is_suspect = then, -inf, False, False
         if phase is not self.phase:
             self.phase, self.since = phase, now

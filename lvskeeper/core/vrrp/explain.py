@@ -35,7 +35,7 @@ def order_notes(instance: Instance) -> Iterator[str]:
             yield f"{name} goes first, because this director {criterion.value}"
         elif (criterion := outranks(standing.own, peer)) is not None:
             yield f"this director goes first, because {name} {criterion.value}"
-        elif standing.own.is_kept_back and peer.lowered > standing.own.lowered:
+        elif standing.own.is_kept_back and peer.loss > standing.own.loss:
             yield f"{name} has lost priority, so the priorities decide"
 
 

@@ -4,8 +4,9 @@ The order comes before VRRP's priorities. If neither director outranks the other
 in keepalived.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from enum import Enum, IntEnum
+from math import inf
 from typing import Final, NamedTuple, final
 
 from msgspec import Struct
@@ -35,7 +36,7 @@ class Proof(IntEnum):
 
 
 @final
-class Condition(Struct, frozen=True, array_like=True):
+class Condition(Struct, frozen=True, array_like=True, omit_defaults=True):
     """The state of an instance on one director. Later versions may append fields.
 
     The members of a sync group differ only in *source* and *priority*.
@@ -58,21 +59,38 @@ class Condition(Struct, frozen=True, array_like=True):
     waits: bool = False
     """Whether it has a reason not to replace a master that works."""
     handed_over: bool = False
+    # No director publishes the rest. The one that compares adds what only it knows.
+    advertises: bool = False
+    """Whether its adverts show that it is master, whatever it has published before."""
+    has_fallen: bool = False
+    """Whether it publishes no priority, and that of its adverts has fallen."""
+    is_refused: bool = False
+    """Whether it lacks something that a handover needs."""
+    is_excused: bool = False
+    """Whether the operator has accepted its loss by ``handover --force``."""
+    has_new_failure: bool = False
+    """Whether it has a failure that the director that hands over has not shared at the order."""
 
     @property
     def rank(self) -> tuple[int, ...]:
         """A value for each :class:`Criterion`; more is better."""
+        master = self.master or self.advertises
         return (
-            self.able,
+            self.able or self.advertises,
             -self.reach.lost_gateways,
             -self.reach.lost_links,
-            not self.impaired,
+            not (self.impaired or self.has_fallen),
             self.proof,
-            not (self.leaving and self.master),
-            not self.waits or self.master,
+            not (self.leaving and master),
+            self.advertises if self.is_refused else master or not self.waits,
             not self.handed_over,
-            self.handed_over and self.master,
+            self.handed_over and master,
         )
+
+    @property
+    def loss(self) -> float:
+        """How much its failures count."""
+        return inf if self.has_new_failure else 0 if self.is_excused else self.lowered
 
     @property
     def is_kept_back(self) -> bool:
@@ -117,17 +135,20 @@ class Standing(Struct, frozen=True):
 def outranks(first: Condition, second: Condition) -> Criterion | None:
     """Return why *first* should be master rather than *second*, whatever their priorities are."""
     for criterion, own, other in zip(Criterion, first.rank, second.rank, strict=True):
-        if own < other:
-            return None
-        if own > other:
-            has_failed = first.impaired or first.lowered > second.lowered
-            if has_failed and criterion in PREFERENCES:
-                return None  # a mere preference must not keep a failed director master
-            return criterion
+        if own != other:
+            has_failed = first.impaired or first.has_fallen or first.loss > second.loss
+            return None if own < other or (has_failed and criterion in PREFERENCES) else criterion
     return None
+
+
+def place(condition: Condition, directors: Collection[Condition]) -> int:
+    """Return how many *directors* outrank *condition*; VRRP decides between equal places."""
+    return sum(outranks(other, condition) is not None for other in directors)
 
 
 def successor(candidates: Iterable[Condition]) -> Condition | None:
     """Return the director that would be master if only the *candidates* were there."""
-    able = (candidate for candidate in candidates if candidate.able)
-    return max(able, key=lambda peer: (peer.rank, peer.priority, peer.source), default=None)
+    able = [candidate for candidate in candidates if candidate.able]
+    return max(
+        able, key=lambda peer: (-place(peer, able), peer.priority, peer.source), default=None
+    )

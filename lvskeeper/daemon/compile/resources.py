@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from lvskeeper.config.model.base import ScriptDefaults
+from lvskeeper.config.model.vrrp import VrrpResource
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.core.resources.resource import ResourceSpec
 from lvskeeper.core.vrrp.types import InstanceKey
@@ -36,7 +37,17 @@ def resources(
                 block.interval,
                 block.timeout,
                 block.attempts,
+                _warmup(block),
             )
             yield ResourceConfig(
                 spec, keys[leaders.get(user, user)], start, check, stop, checks.get(block.check)
             )
+
+
+def _warmup(block: VrrpResource) -> float:
+    """Return the warm-up. Without a stop it may be a cloud's address, whose API has a quota."""
+    if not (block.check_command or block.check):
+        return 0.0
+    if block.warmup is not None:
+        return block.warmup
+    return (block.attempts + 2) * block.interval if block.stop_command else 0.0

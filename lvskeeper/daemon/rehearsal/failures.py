@@ -179,7 +179,7 @@ def _give_way(failure: Failure, simulation: Simulation) -> None:
     """Let the resource end on a master, which then fails to start it again."""
     config = _resource(failure)
     if any(map(failure.disables, simulation.holds)):
-        simulation.wait(config.spec.has_check * config.spec.interval + config.spec.time_to_give_way)
+        simulation.wait(config.spec.time_to_give_way)
         simulation.give(failure.nodes[0], config.holder, ev.Faulted(_RESOURCE))
 
 

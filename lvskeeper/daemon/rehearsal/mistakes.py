@@ -72,6 +72,16 @@ def names(members: tuple[Member, ...]) -> str:
     return " and ".join(member.node.name for member in members) or "no director"
 
 
+def _missing_resource(addresses: AddressSet) -> Iterator[Mistake]:
+    for full, other in permutations(addresses.members, 2):
+        names = {found.spec.name for found in other.resources}
+        if any(found.spec.name not in names for found in full.resources):
+            message = f"{other.node} lacks a vrrp_resource that {full.node} has for {addresses}"
+            advice = "Give all directors the same resources."
+            yield Mistake(Code.NO_SERVICE, addresses, Place(full, ("resources",)), message, advice)
+            return
+
+
 def _without_failure(played: SimulationResult, addresses: AddressSet) -> Iterator[Mistake]:
     first = addresses.members[0]
     if len(addresses.members) == 1:
@@ -82,11 +92,7 @@ def _without_failure(played: SimulationResult, addresses: AddressSet) -> Iterato
             advice = "Give all directors the same virtual addresses."
             yield Mistake(Code.NO_SERVICE, addresses, place, message, advice)
         return
-    fewest, *_, fullest = sorted(addresses.members, key=lambda member: len(member.resources))
-    if len(fewest.resources) < len(fullest.resources):
-        message = f"{fewest.node} lacks a vrrp_resource that {fullest.node} has for {addresses}"
-        advice = "Give all directors the same resources."
-        yield Mistake(Code.NO_SERVICE, addresses, Place(fullest, ("resources",)), message, advice)
+    yield from _missing_resource(addresses)
     for pair in combinations(addresses.members, 2):
         if pair[0].config.spec.source == pair[1].config.spec.source != NO_ADDRESS:
             yield _same_source(addresses, *pair)

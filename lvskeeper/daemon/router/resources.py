@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-from collections.abc import Iterable
 from math import inf
 from typing import Final, final
 
@@ -14,6 +13,7 @@ from lvskeeper.core.resources.chain import Chain, Mark, Peer, Role, Step
 from lvskeeper.core.resources.resource import FIRST_PAUSE, Action, Phase, Resource
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
@@ -119,11 +119,16 @@ class Resources(Component):
         for key, unit in list(self._units.items()):
             if (role := self._role(key, now)) is not unit.chain.role:
                 unit.queried_at = -inf
-            peers = self._peers(key, now)
-            unit.chain.is_unfit = bool(peers) and self._is_unfit(key, peers.values())
-            is_higher = any(peer.condition.master and peer.lead < 0 for peer in peers.values())
-            unit.chain.would_preempt = is_higher and self._instances.machines[key].spec.preempts
-            unit.chain.follow(role, peers, now)
+            if (machine := self._instances.machines.get(key)) is not None:
+                health = Health.of(self._instances.core.unit(key), ignored=FaultKind.RESOURCE)
+                unit.chain.preempts = machine.spec.preempts
+                unit.chain.own = Condition(
+                    priority=machine.tracking.priority.total,
+                    able=machine.state is not State.FAULT,
+                    impaired=health.impaired,
+                    lowered=health.lowered,
+                )
+            unit.chain.follow(role, self._peers(key, now), now)
             if key in self._instances.machines and not self._is_closed:
                 self._inform_election(key, unit)
             due = min(due, self._go_on(unit, now), now + QUESTION_INTERVAL)
@@ -147,26 +152,20 @@ class Resources(Component):
             ):
                 return Role.OTHER
             case _:  # during vrrp_startup_delay, only the answers show a master
-                answers = (last.answer for last in self._election.answers(key, now).values())
+                answers = (
+                    last.answer for last in self._election.inquiry.answers(key, now).values()
+                )
                 has_master = any(answer.condition and answer.condition.master for answer in answers)
                 return Role.OTHER if has_master else Role.OPEN
 
     def _peers(self, key: InstanceKey, now: float) -> dict[Address, Peer]:
-        if (own := self._instances.machines.get(key)) is None:
+        if key not in self._instances.machines:
             return {}
-        priority = own.tracking.priority.total  # an impaired instance itself has the lowest
         return {
-            source: Peer(resources, last.received, condition.priority - priority, condition)
-            for source, last in self._election.answers(key, now).items()
+            source: Peer(resources, last.received, condition)
+            for source, last in self._election.inquiry.answers(key, now).items()
             if (resources := last.answer.resources) and (condition := last.answer.condition)
         }
-
-    def _is_unfit(self, key: InstanceKey, peers: Iterable[Peer]) -> bool:
-        health = Health.of(self._instances.core.unit(key), ignored=FaultKind.RESOURCE)
-        is_replaced = self._instances.machines[key].spec.preempts and any(
-            peer.lead > 0 for peer in peers
-        )
-        return health.impaired or (health.lowered > 0 and is_replaced)
 
     def _inform_election(self, key: InstanceKey, unit: _Unit) -> None:
         chain, old = unit.chain, unit.fault
@@ -174,11 +173,8 @@ class Resources(Component):
             Fault(FaultKind.RESOURCE, chain.culprit) if chain.mark is Mark.IMPAIRED else None
         )
         wait = f"{chain.culprit} has failed to start here" if chain.mark is Mark.WAITS else ""
-        machine = self._instances.machines[key]
-        is_impaired = machine.standing is not None and machine.standing.own.impaired
-        has_failed = machine.state is State.FAULT or is_impaired or chain.is_unfit
         with self._driver.turn() as now:
-            published = chain.published(now, has_failed=has_failed) if chain.resources else None
+            published = chain.published(now) if chain.resources else None
             self._election.set_resources(key, published, wait)
             if unit.fault and unit.fault != old:
                 self._driver.event(key, ev.Faulted(unit.fault), now)
@@ -186,7 +182,7 @@ class Resources(Component):
                 self._driver.event(key, ev.Healed(old), now)
             if now - unit.queried_at >= 0.9 * QUESTION_INTERVAL:
                 unit.queried_at = now
-                self._driver.execute(self._election.follow_peers(key, now), now)
+                self._driver.execute(self._election.inquiry.query([key], now), now)
 
     def _go_on(self, unit: _Unit, now: float) -> float:
         """Begin the next command if it is due; return when to look again."""
@@ -209,7 +205,7 @@ class Resources(Component):
 
     async def _run(self, unit: _Unit, step: Step, ended: asyncio.Event) -> None:
         found, action, config = step.resource, step.action, self._configs[step.resource]
-        name, was_started = found.spec.name, found.phase is Phase.STARTED
+        name, was_started = found.spec.name, found.has_begun
         script = {Action.CHECK: config.check, Action.STOP: config.stop}.get(action) or config.start
         options = RunOptions(secure=self._spec.script_security, examines=action is Action.CHECK)
         facts = {"resource": name, "action": action.value, "router_id": self._spec.router_id}
@@ -227,7 +223,7 @@ class Resources(Component):
         unit.blocked_until = now + FIRST_PAUSE if result.host else -inf
         unit.chain.on_end(step, now, ok=None if is_lost else ok)
         if ok and not is_lost:
-            if not found.failures:
+            if found.phase is not Phase.STARTING and not found.failures:
                 self._failures.pop(found, None)
             if action is Action.STOP:
                 self._emit(events.ResourceStopped(name, format_duration(outcome.seconds)))
@@ -237,14 +233,15 @@ class Resources(Component):
         elif not (is_lost or is_expected):
             self._failures[found] = action, outcome
             how, output = how_it_failed(outcome), outcome.output.strip()
-            self._emit(events.ResourceFailed(name, action.value, how, found.failures, output))
+            if not (found.has_begun and found.phase is Phase.STARTING):  # else it warms up
+                self._emit(events.ResourceFailed(name, action.value, how, found.failures, output))
         self._review()
 
     async def _probe(self, check: TrackedCheck, phase: Phase, ended: asyncio.Event) -> ScriptResult:
         """Run a ``vrrp_check`` in place of a command. Without a result, nothing changes."""
         is_first = phase is Phase.UNKNOWN
         probing = asyncio.create_task(
-            self._checks.verdict(check, 1 if is_first else check.spec.fall)
+            self._checks.verdict(check, check.spec.fall if phase is Phase.STARTED else 1)
         )
         waiting = asyncio.create_task(ended.wait())
         await asyncio.wait({probing, waiting}, return_when=asyncio.FIRST_COMPLETED)
@@ -276,6 +273,7 @@ class Resources(Component):
             f"{keyword}: {how_it_failed(outcome)}" if outcome else "",
             outcome.output.strip() if outcome else "",
             waits_for_peer=found.phase is Phase.STARTING and chain.waits_until() > now,
+            is_overdue=found.phase is Phase.STARTING and now - found.since > found.spec.interval,
             gave_way=chain.mark is not Mark.NONE and chain.culprit == found.spec.name,
         )
 

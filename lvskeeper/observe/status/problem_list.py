@@ -301,6 +301,8 @@ def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
             kind, text = Kind.RESOURCE_FAILS, f"{who} does not start"
         elif resource.state == Phase.STARTED.value and resource.failures:
             kind, text = Kind.RESOURCE_FAILS, f"{who} has passed no check since it failed"
+        elif resource.is_overdue and resource.failure:
+            kind, text = Kind.RESOURCE_FAILS, f"{who} has passed no check since its start"
         elif resource.state == Phase.STOPPING.value and resource.failures:
             kind, text = Kind.RESOURCE_STAYS, f"{who} does not stop"
         elif resource.gave_way:

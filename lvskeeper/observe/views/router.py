@@ -64,6 +64,8 @@ class ResourceView(Struct, frozen=True):
     waits_for_peer: bool = False
     gave_way: bool = False
     """Whether its start has failed so often that other directors are preferred."""
+    is_overdue: bool = False
+    """Whether it has been starting for longer than its interval."""
 
 
 @final

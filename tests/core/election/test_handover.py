@@ -14,7 +14,7 @@ def stays_away(terms, *states, peer=PEER, own=OWN):
     """Return for each priority and loss of the peer whether it keeps the addresses."""
     order = Handover(terms)
     peers = (replace(peer, priority=priority, lowered=lowered) for priority, lowered in states)
-    return [outranks(order.counted(found, own), own) is not None for found in peers]
+    return [outranks(order.counted(found), own) is not None for found in peers]
 
 
 def test_a_later_failure_of_the_peer_counts_beside_an_equal_one_here():

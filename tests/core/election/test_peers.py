@@ -4,10 +4,11 @@ import msgspec
 import pytest
 from support.vrrp.machine_shorthand import HIGH, KEY, master, spec
 
+from lvskeeper.core.election.fitness import Health
 from lvskeeper.core.election.inquiry import Inquiry
 from lvskeeper.core.election.peers import PeerConditions, Served
 from lvskeeper.core.vrrp.order import Condition
-from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services
+from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services, read_answer
 
 NOW = 200.0
 
@@ -16,7 +17,7 @@ NOW = 200.0
 def test_a_failure_here_excuses_only_the_same_failure_of_the_peer(failed, refused):
     instance, inquiry = master(spec()), Inquiry(b"1234")
     peers = PeerConditions(inquiry, lambda _: None)
-    peers.on_served(Served(received=NOW))
+    peers.served = Served(received=NOW)
     (sent,) = inquiry.query([KEY], NOW)
     answer = Answer(
         msgspec.msgpack.decode(sent.message.content, type=Question).serial,
@@ -29,7 +30,9 @@ def test_a_failure_here_excuses_only_the_same_failure_of_the_peer(failed, refuse
         condition=Condition(HIGH, 80, lowered=20),
         failures=failed,
     )
-    assert inquiry.on_answer(KEY, HIGH, answer, NOW)
-    doubt = peers.doubt(instance, Condition(master=True, lowered=20), "script ntp", NOW, NOW)
+    assert inquiry.on_answer(KEY, HIGH, read_answer(msgspec.msgpack.encode(answer)), NOW)
+    doubt = peers.doubt(
+        instance, Condition(), Health(True, False, False, 20, ("script ntp",)), NOW, NOW
+    )
     expected = f"has a lower priority, because {failed} has failed" if refused else None
     assert (doubt and doubt.problem) == expected

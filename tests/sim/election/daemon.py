@@ -167,7 +167,8 @@ class ReconcilingDaemon(Daemon):
 
     @property
     def watch(self):
-        return self._shared.election._watch
+        election = self._shared.election
+        return election.peers.watch if hasattr(election, "peers") else election._watch
 
     def _reload(self):
         self._reconciler.apply(self.spec)

@@ -478,6 +478,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      {"MISC_CHECK": "misc_path",
       "vrrp_script": "script"}),
     (("0.1", "3600"), ("0", "x", "86401"), {"vrrp_resource": "interval timeout"}),
+    (("0", "90"), ("-1", "x", "86401"), {"vrrp_resource": "warmup"}),
     (("1", "1000"), ("0", "1001", "1.5"), {"vrrp_resource": "attempts"}),
     (("address", "address service"), ("${X}",),
      {"vrrp_instance": "resources{}", "vrrp_sync_group": "resources{}"}),

@@ -11,20 +11,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp import order
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine import lifecycle
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance_state import InstanceState
 from lvskeeper.core.vrrp.machine.timers import LOWEST, skew_time
-from lvskeeper.core.vrrp.order import (
-    OF_LINKS,
-    PREFERENCES,
-    Condition,
-    Criterion,
-    Standing,
-    outranks,
-    successor,
-)
+from lvskeeper.core.vrrp.order import Condition, Criterion, Standing, outranks, place, successor
 from lvskeeper.core.vrrp.states import HANDOVER, Cause, Fault, FaultKind, State
 from lvskeeper.units import Address
 
@@ -57,12 +50,12 @@ def follow(state: InstanceState, now: float) -> None:
 def _reason_to_step_back(
     state: InstanceState, standing: Standing, best: Condition, criterion: Criterion | None
 ) -> Fault | None:
-    if criterion in OF_LINKS and standing.lost_links:
+    if criterion in order.OF_LINKS and standing.lost_links:
         # An impaired master would not yield to a peer that is impaired, too.
         kind = FaultKind.UNUSABLE_LINK if best.impaired else FaultKind.SILENT_LINK
         return Fault(kind, standing.lost_links)
     # The peers of a new master count only once they have been compared with it as a master.
-    if criterion in PREFERENCES and state.current is State.MASTER and standing.own.master:
+    if criterion in order.PREFERENCES and state.current is State.MASTER and standing.own.master:
         return Fault(FaultKind.NO_IP) if criterion is Criterion.PROOF else HANDOVER
     return None
 
@@ -70,11 +63,8 @@ def _reason_to_step_back(
 def _follow_as_backup(state: InstanceState, now: float) -> None:
     if state.cause is Cause.PRIORITY_ZERO:
         # An impaired backup lets healthy ones go first, unless it is known to be the best one.
-        if (
-            state.impaired
-            and _leads(state, state.previous_master)
-            and _better_backup(state, state.previous_master) is None
-        ):
+        resigned = state.previous_master
+        if state.impaired and _leads(state, resigned) and not _better_backup(state, resigned):
             state.deadline = min(state.deadline, now + state.resignation_skew)
         return
     if (latest := _present_master(state, now)) is None:
@@ -83,11 +73,8 @@ def _follow_as_backup(state: InstanceState, now: float) -> None:
         state.plain_deadline = inf  # VRRP accepts this master too
     elif not defers_to(state, latest):
         if state.plain_deadline != inf:  # its reason to defer has ended
-            soonest = max(now, latest.received + ANNOUNCEMENTS_DELAY)
-            state.deadline, state.plain_deadline = (
-                min(state.deadline, max(soonest, state.plain_deadline)),
-                inf,
-            )
+            soonest = max(now, latest.received + ANNOUNCEMENTS_DELAY, state.plain_deadline)
+            state.deadline, state.plain_deadline = min(state.deadline, soonest), inf
             state.discarded, state.previous_master, state.renewal = latest, latest.address, None
     elif latest is state.discarded and state.plain_deadline == inf and state.cause is Cause.SILENCE:
         # It has a new reason to defer, so the advert that it has discarded counts after all.
@@ -101,9 +88,7 @@ def _present_master(state: InstanceState, now: float) -> Claim | None:
     if master is None or other is None:
         return master or other
     is_beaten = other.address != master.address and other.strength < master.strength
-    if is_beaten and not master.is_over(now):
-        return master
-    return other
+    return master if is_beaten and not master.is_over(now) else other
 
 
 def defer(state: InstanceState, now: float) -> None:
@@ -125,14 +110,16 @@ def defers_to(state: InstanceState, master: Claim) -> bool:
     """Return whether this backup leaves the addresses to *master*, whatever the priorities are."""
     if (standing := state.standing) is None:
         return False
-    return outranks(_condition_of(state, standing, master), _own(state, standing)) is not None
+    own, other = _own(state, standing), _condition_of(state, standing, master)
+    directors = [own, other, *(peer for peer in standing.peers if peer.source != master.address)]
+    return place(other, directors) < place(own, directors)
 
 
 def ignores(state: InstanceState, master: Claim) -> bool:
     """Return whether the adverts of *master* do not count, because its links have failed."""
     if (standing := state.standing) is None:
         return False
-    return outranks(_own(state, standing), _condition_of(state, standing, master)) in OF_LINKS
+    return outranks(_own(state, standing), _condition_of(state, standing, master)) in order.OF_LINKS
 
 
 def steps_back_for(state: InstanceState, master: Claim) -> bool:
@@ -158,9 +145,7 @@ def _better_backup(state: InstanceState, resigned: Address) -> Condition | None:
     if (standing := state.standing) is None:
         return None
     best = successor(peer for peer in standing.peers if peer.source != resigned)
-    if best is None or outranks(best, _own(state, standing)) is None:
-        return None
-    return best
+    return best if best and outranks(best, _own(state, standing)) else None
 
 
 def _leads(state: InstanceState, source: Address) -> bool:
@@ -182,6 +167,5 @@ def _condition_of(state: InstanceState, standing: Standing, master: Claim) -> Co
     own = standing.own
     found = _published(standing, master.address) or Condition(reach=own.reach, proof=own.proof)
     sender, highest = state.highest_priority
-    if not found.priority and sender == master.address and master.priority < highest:
-        found = replace(found, impaired=True)
-    return replace(found, master=True, able=True)
+    has_fallen = not found.priority and sender == master.address and master.priority < highest
+    return replace(found, advertises=True, has_fallen=has_fallen)

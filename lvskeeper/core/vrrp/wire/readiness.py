@@ -8,7 +8,8 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final, final
 from zlib import crc32
 
-from msgspec import Struct
+from msgspec import Struct, msgpack
+from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.wire.service_report import number_of
@@ -17,10 +18,16 @@ from lvskeeper.units import Address, format_count
 MAX_LISTED: Final = 120
 """Virtual servers that an answer lists. Of more, it has only their number and a checksum."""
 MAX_EXCLUDED: Final = 8
+MAX_NAMES: Final = 6
 MAX_TEXT: Final = 240
 """Bytes of a text in an answer."""
 MAX_NAMED: Final = 3
 """Missing virtual servers that a verdict names."""
+STARTING: Final = "is still starting"
+IN_FAULT: Final = "is in FAULT"
+IMPAIRED: Final = "is impaired"
+HANDED_OVER: Final = "is handed over itself; run `lvskeeper handover --cancel` there"
+"""These four begin the problems in answers. Older versions have no other way to say them."""
 
 
 @final
@@ -56,7 +63,7 @@ class Resources(Struct, frozen=True, array_like=True):
 
     started: bool
     work: bool
-    """Whether their checks have also passed."""
+    """Whether their checks have also passed a whole interval after their starts."""
     failing: bool
     """Whether the director is impaired because one does not start."""
     may_run: bool
@@ -69,8 +76,10 @@ class Resources(Struct, frozen=True, array_like=True):
     """Whether they have taken effect here, and on no peer since."""
     unfit: bool
     """Whether the director would lose the role even without them."""
-    count: int | None = None
-    """How many its file has; ``None`` from a version without this field."""
+    names: frozenset[int] | None = None
+    """Of those in its file, by :func:`numbers_of_names`; ``None`` from a version without it."""
+    service_fails: bool = False
+    """Whether one with a stop has failed, so that a cloud's address alone serves no client."""
 
 
 @final
@@ -97,6 +106,38 @@ class Answer(Struct, frozen=True, array_like=True):
     """``None`` if it has none; all members of a sync group have the same."""
     has_rival: bool = False
     """Whether it is master, but a second one whose adverts do not arrive draws the clients."""
+    failed: frozenset[int] | None = None
+    """The *failures*, by :func:`numbers_of_names`."""
+    lacks_orders: bool = False
+    """Whether it waits for the operators' orders, but not for connections."""
+
+    def condition_from(self, source: Address) -> Condition:
+        """Return its condition, also of a version that sends only its problem."""
+        return self.condition or Condition(
+            source,
+            self.priority,
+            able=not self.problem.startswith((STARTING, IN_FAULT)),
+            impaired=self.problem.startswith(IMPAIRED),
+            lowered=int(self.lowered),
+            handed_over=self.problem == HANDED_OVER,
+        )
+
+
+def read_answer(content: bytes) -> Answer:
+    """Decode an answer, with the fields that older versions send only as text."""
+    answer = msgpack.decode(content, type=Answer)
+    if answer.failed is not None:
+        return answer
+    failed = numbers_of_names(filter(None, answer.failures.split(", ")))
+    lacks_orders = answer.problem.endswith("it does not have the master's orders yet")
+    return replace(answer, failed=failed, lacks_orders=lacks_orders)
+
+
+def numbers_of_names(names: Iterable[str]) -> frozenset[int]:
+    """Return the numbers that stand for *names*; the last ones of a long list share one."""
+    listed = sorted(names)
+    shared = filter(None, ["\n".join(listed[MAX_NAMES:])])
+    return frozenset(map(number_of, (*listed[:MAX_NAMES], *shared)))
 
 
 def shortened(text: str) -> str:

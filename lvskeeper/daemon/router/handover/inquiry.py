@@ -9,7 +9,6 @@ from typing import Final, final
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_TIMEOUT
 from lvskeeper.core.election.peers import Doubt
-from lvskeeper.core.election.waits import LACKS
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
@@ -78,7 +77,8 @@ class PeerQuestions(Component):
         specs = (runtime.config.spec for runtime in self._instances.masters())
         if masters := [spec.key for spec in specs if State.INIT not in spec.scripted]:
             since = await self._query(masters, STOP_ANSWER_TIMEOUT)
-            ready = self._election.successors(self._present(masters), since, self._loop.time())
+            present, now = self._present(masters), self._loop.time()
+            ready = [key for key in present if self._election.has_successor(key, since, now)]
             await self._driver.resign_early(filter(self._instances.is_master, ready))
 
     @override
@@ -91,10 +91,10 @@ class PeerQuestions(Component):
 
         A peer that has just started gets the time to fetch the operators' orders.
         """
-        until, lacks_orders = self._loop.time() + ORDERS_TIMEOUT, LACKS.format("orders")
+        until = self._loop.time() + ORDERS_TIMEOUT
         while True:
             found = await self._doubts_now(keys)
-            is_early = any(doubt.problem.endswith(lacks_orders) for doubt in found)
+            is_early = any(doubt.lacks_orders for doubt in found)
             if not is_early or self._loop.time() >= until:
                 return found
             await asyncio.sleep(QUESTION_INTERVAL / 2)
@@ -103,26 +103,26 @@ class PeerQuestions(Component):
         since, election = await self._query(keys, QUESTION_INTERVAL), self._election
 
         def query(now: float) -> None:
-            self._driver.execute(election.query_services(self._present(keys), now), now)
+            self._driver.execute(election.inquiry.query_services(self._present(keys), now), now)
 
         def is_done(now: float) -> bool:
-            return election.have_services(self._present(keys), since, now)
+            return election.peers.have_services(self._present(keys), since, now)
 
-        if election.has_successor(self._present(keys), since, self._loop.time()):
+        if any(election.peers.has_successor(key, since, self._loop.time()) for key in keys):
             await self._repeat(query, is_done, SERVICES_TIMEOUT - QUESTION_INTERVAL)
         with self._driver.turn() as now:
             self._driver.execute(election.review(now), now)
-            return election.doubts(self._present(keys), since, now)
+            return [*filter(None, (election.doubt(key, since, now) for key in self._present(keys)))]
 
     async def _query(self, keys: Collection[InstanceKey], seconds: float) -> float:
         """Ask for the conditions of *keys*, and wait for the answers; return when that began."""
-        since, election = self._loop.time(), self._election
+        since, inquiry = self._loop.time(), self._election.inquiry
 
         def missing(now: float) -> list[InstanceKey]:
-            return election.unanswered(self._present(keys), since, now)
+            return [key for key in self._present(keys) if not inquiry.answers(key, now, since)]
 
         def query(now: float) -> None:
-            self._driver.execute(election.query(missing(now), now), now)
+            self._driver.execute(inquiry.query(missing(now), now, old_too=keys), now)
 
         if keys and await self._repeat(query, lambda now: not missing(now), seconds):
             await asyncio.sleep(MORE_ANSWERS_DELAY)
