@@ -26,7 +26,7 @@ CPU_LIMIT = 20
 
 
 def pass_with(mutant, items):
-    """Return whether all *items* pass; one that fails moves to the front, for the next mutant."""
+    """Return whether all *items* pass; the failing one moves to the front, for the next mutant."""
     reading, writing = os.pipe()
     if not (child := os.fork()):
         try:

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 from support.package.debian_box import ROOT, Machine
 from support.package.debian_vm import TEST_SECONDS
+from support.package.installed_pair import DROP_IN
 from support.package.machine_queries import FILE, addresses
 from support.waiting import wait_until
 
@@ -19,7 +20,6 @@ ExecStartPre=/bin/sh -c 'echo "$(date +%%s.%%N) began" >>/root/times'
 ExecStart=/bin/sleep infinity
 ExecStopPost=/bin/sh -c 'sleep 1; echo "$(date +%%s.%%N) ended" >>/root/times'
 """
-DROP_IN = re.search(r"install -D .*script-users.conf", (ROOT / "docs/take-over.md").read_text())[0]
 HANDOVERS = 10
 
 

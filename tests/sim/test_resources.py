@@ -10,7 +10,7 @@ from sim.election.setups import SERVICE as TRACKED_SERVICE
 from sim.election.story import simulate
 from support.versions import LAST_RELEASE
 
-from lvskeeper.core.resources.chain import FAILED_STOP_TIME, MARK_TIMEOUT
+from lvskeeper.core.resources.chain import FAILED_STOP_TIME, MARK_TIMEOUT, TURN_INTERVAL
 from lvskeeper.core.resources.resource import LONGEST_PAUSE, Action, Resource, ResourceSpec
 
 FAILS, HANGS = (0.1, False), (inf, False)
@@ -488,3 +488,32 @@ def test_a_handover_to_and_from_the_last_release_ends_with_service(versions, fai
         assert serving(site) is (master if fails else backup)
 
     story(test, SERVICE, versions=versions)
+
+
+@shapes
+@pytest.mark.parametrize("repaired", [0, 1])
+def test_if_a_service_starts_nowhere_the_first_repair_restores_it(shape, repaired):
+    async def test(site, *both):
+        for machine in both:
+            machine.commands["start"] = FAILS
+            machine.runs.clear()
+        await site.run(30)
+        both[repaired].commands.clear()
+        await site.run(TURN_INTERVAL + 5)
+        assert serving(site) is both[repaired]
+
+    story(test, SERVICE, **shape)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("versions", [("current", LAST_RELEASE), (LAST_RELEASE, "current")])
+@pytest.mark.parametrize("resources", [CLOUD, SERVICE])
+@pytest.mark.parametrize("priorities", [(150, 100), (100, 100)])
+def test_beside_the_last_release_the_role_rests_on_the_last_caller(versions, resources, priorities):
+    async def test(site, master, backup):
+        began = site.loop.time()
+        master.commands = backup.commands = {"start": FAILS, "check": FAILS}
+        await site.run(300)
+        assert [name for _, name in site.takeovers(began)] == [backup.name, master.name]
+
+    story(test, resources, versions=versions, priorities=priorities)

@@ -135,8 +135,7 @@ class Chain:
         """Note the *role* of this director, and the answers of its *peers*."""
         if Role.MASTER in {role, self.role} and role is not self.role:
             self._role_since = now
-            if role is Role.MASTER:
-                self.verify(now)
+            self.verify(now)
         self.role, self._peers = role, peers.values()
         for found in self.resources:
             if found.is_retired or role is not Role.OPEN:
@@ -246,12 +245,8 @@ class Chain:
 
     def next_step(self) -> Step | None:
         """Return the command that is due first."""
-        steps = []
-        for found in reversed(self.resources):
-            if found.phase is Phase.STOPPING:
-                steps.append(Step(found, Action.STOP, found.due))
-                if not found.failures:  # else the others would run on two directors too
-                    break
+        stopping = (found for found in reversed(self.resources) if found.phase is Phase.STOPPING)
+        steps = [Step(found, Action.STOP, found.due) for found in stopping]
         for found in self._wanted if self.role is Role.MASTER else ():
             action = found.action_as_master
             earliest = self.waits_until() if action is Action.START else -inf

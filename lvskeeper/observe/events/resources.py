@@ -28,7 +28,7 @@ class ResourceStopped(Event, frozen=True):
 
 @final
 class ResourceFailed(Event, frozen=True):
-    """A command of a resource has failed. A start or a stop is repeated; a check causes a start."""
+    """A command of a resource has failed. It is repeated, or the resource restarts."""
 
     NAME: ClassVar = "resource_failed"
     LEVEL: ClassVar = Level.ERROR

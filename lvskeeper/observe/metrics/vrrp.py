@@ -127,7 +127,7 @@ def _of_resources(name: str, meaning: str, value: Callable[[ResourceView], float
 VRRP_METRICS: Final = (
     _of_resources(
         "started",
-        "1 while this director has started the resource, and no check has failed since.",
+        "1 while the resource works here: its start has succeeded, and then its check.",
         lambda resource: resource.state == "started",
     ),
     _of_resources(

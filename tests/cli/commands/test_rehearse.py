@@ -526,7 +526,7 @@ def test_our_examples_survive_every_failure(given):
 def test_a_start_that_fails_moves_the_address_for_good():
     resource = block("vrrp_resource mail", 'start_command "/bin/true"', 'check_command "/bin/true"')
     table = rehearse(resource + instance(block("resources", "mail")), "--table").out
-    assert "| resource mail does not start on lb1 | lb2 | 13.6 s | lb2 |" in table
+    assert "| resource mail does not start on lb1 | lb2 | 40.6 s | lb2 |" in table
     assert "warning" not in table
 
 
