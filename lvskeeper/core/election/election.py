@@ -81,7 +81,7 @@ class Election:
         self._name: Final = name
         self._router = Router(())
         self.sender: Final = sender
-        self.inquiry: Final = Inquiry(sender)
+        self.inquiry: Final = Inquiry(sender, self._answer)
         self.peers: Final = PeerConditions(self.inquiry, self.resources)
         self.mute: Final[set[InstanceKey]] = set()
         """The instances whose last advert could not be sent to any destination."""
@@ -114,12 +114,12 @@ class Election:
         self._active.intersection_update(self._seats)
         self._fallen.clear()
         self.mute.intersection_update(self._seats)
-        self._changed, self._is_published = set(self._seats), False
+        self._changed = set(self._seats)
 
     def follow_links(self, watch: "links.LinkWatch | None") -> None:
         """Use the evidence of *watch* from now on."""
         self.peers.watch = watch
-        self._changed, self._is_published = set(self._seats), False
+        self._changed = set(self._seats)
 
     def set_problem(self, part: str, problem: str) -> None:
         """Note why this director should not replace a master that works; empty if it may.
@@ -198,7 +198,7 @@ class Election:
     def stop(self, keys: Iterable[InstanceKey]) -> None:
         """Publish that *keys* have resigned, although they still keep their addresses."""
         self._stopped.update(keys)
-        self._changed.update(self._stopped.intersection(self._seats))
+        self._changed |= self._stopped
 
     # -- inputs with effects
 
@@ -213,15 +213,14 @@ class Election:
             return self.review(now)
         self._changed |= self._active | self._fallen
         self._tick = inf
-        effects = self.review(now)
-        return [*effects, *self._poll(self._active, now)] if self._active else effects
+        return [*self.review(now), *self._poll(self._active, now)]
 
     def on_beat(self, now: float) -> "list[out.Effect | links.Effect]":
         """Test the links, and send the heartbeats."""
         if (watch := self.peers.watch) is None:
             return []
-        mute = [key for key in self.mute if self._router.instances[key].state is State.MASTER]
-        effects: list[out.Effect | links.Effect] = [*watch.test(self._router, set(mute), now)]
+        mute = self._masters(self.mute)
+        effects: list[out.Effect | links.Effect] = [*watch.test(self._router, mute, now)]
         self._is_published = self._is_published and not watch.changed
         self._changed |= watch.changed
         watch.changed.clear()
@@ -234,15 +233,12 @@ class Election:
         self, adverts: Collection[tuple[InstanceKey, int, Address]], now: float
     ) -> "list[links.Effect]":
         """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
-        if (watch := self.peers.watch) is None:
-            return []
+        watch, keys = self.peers.watch, (key for key, _, _ in adverts)
+        return [*watch.on_sent(adverts, self._masters(keys), self.mute, now)] if watch else []
+
+    def _masters(self, keys: Iterable[InstanceKey]) -> set[InstanceKey]:
         instances = self._router.instances
-        masters = {
-            key
-            for key, _, _ in adverts
-            if key in instances and instances[key].state is State.MASTER
-        }
-        return [*watch.on_sent(adverts, masters, self.mute, now)]
+        return {key for key in keys if key in instances and instances[key].state is State.MASTER}
 
     def on_last_beat(self, now: float) -> "list[links.Effect]":
         """Return the heartbeats of a director whose instances have stopped."""
@@ -298,7 +294,7 @@ class Election:
         try:
             if message.kind == wire.QUESTION:
                 question = msgspec.msgpack.decode(message.content, type=Question)
-                return self._on_question(key, message, question, now)
+                return [*self.review(now), *self.inquiry.on_question(key, message, question, now)]
             answer = readiness.read_answer(message.content)
         except msgspec.DecodeError:
             return []
@@ -311,21 +307,12 @@ class Election:
             self._changed |= self._active if answer.services else {key}
         return []
 
-    def _on_question(
-        self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
-    ) -> list[out.Effect]:
-        effects = self.review(now)
-        self.inquiry.on_question(key, message, question, now)
-        if question.with_services:
-            return [*effects, out.NeedServices()]
-        return [*effects, *self.inquiry.answer(key, self._answer(key), now, message.sender)]
-
     def on_services(self, names: Collection[str], problem: str, now: float) -> list[out.Effect]:
         """Handle what the IPVS process serves, and why it may lose connections."""
         self.peers.served = Served(names, problem, now)
         self._changed |= self._active
         effects, own = self.review(now), Services.of(names, problem)
-        return [*effects, *self.inquiry.answer_fully(self._seats, self._answer, own)]
+        return [*effects, *self.inquiry.answer_fully(self._seats, own)]
 
     def on_stranger(self, key: InstanceKey, source: Address, now: float) -> list[out.Effect]:
         """Ask whether a master with other addresses has the same excluded ones."""
@@ -389,15 +376,10 @@ class Election:
 
     def review(self, now: float) -> list[out.Effect]:
         """Give the instances the conditions that have changed."""
-        effects: list[out.Effect] = []
-        changed, self._changed = self._changed, set()
-        done: set[InstanceKey] = set()
+        changed, self._changed = sorted(self._changed.intersection(self._seats)), set()
+        units = {unit[0].key: unit for unit in map(self._router.unit, changed)}
         before = set(self._active)
-        for key in sorted(changed.intersection(self._seats)):
-            if key not in done:
-                members = self._router.unit(key)
-                done.update(member.key for member in members)
-                effects += self._review_unit(members, now)
+        effects = [effect for unit in units.values() for effect in self._review_unit(unit, now)]
         if new := self._active - before:
             effects += self._poll(new, now)
         if self._active or self._fallen:
@@ -411,7 +393,7 @@ class Election:
         seats = [self._seats[member.key] for member in members]
         waits = [seat.waiting.reason(self._facts, now) or seat.problem for seat in seats]
         flaps = [seat.flapping for seat in seats if seat.flapping]
-        if flaps and all(self.peers.has_master(member.key, now) for member in members):
+        if all(self.peers.has_master(member.key, now) for member in members):
             waits += flaps
         wait = next(filter(None, waits), link_wait)
         order, fallen = seats[0].handover, seats[0].fall.of(first, now)
@@ -433,14 +415,12 @@ class Election:
                 handed_over=order is not None,
             )
             yield from self._report_wait(member, wait, now)
-            is_new = (own, health.failures) != (self._own.get(key), seat.failures)
-            self._own[key], seat.failures = own, health.failures
+            before = self._own.get(key), seat.failures, seat.published
+            self._own[key], seat.failures, seat.published = own, health.failures, seat.resources
             seat.basis = member.tracking, member.source
-            self._is_published &= not is_new
-            is_new |= seat.resources != seat.published
-            seat.published = seat.resources
-            if is_new and self.inquiry.askers(key, now):
-                yield from self.inquiry.answer(key, self._answer(key), now)
+            if (own, seat.failures, seat.published) != before:
+                self._is_published = False
+                yield from self.inquiry.on_change(key, now)
             is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
             asks = own.able and (is_low or (bool(wait or flaps) and not own.master))
             _set_membership(self._active, key, is_member=asks)
@@ -480,6 +460,7 @@ class Election:
         instance, seat, own = self._router.instances[key], self._seats[key], self._own[key]
         problem = problem_of(instance, seat.wait, handed_over=own.handed_over)
         source = format_address(instance.source) if instance.source else "no address"
+        is_well = own.able and not (own.impaired or own.handed_over or self._facts.problem)
         return Answer(
             0,
             f"{self._name} ({source})",
@@ -493,7 +474,7 @@ class Election:
             resources=seat.resources,
             has_rival=key in self.rivals,
             failed=readiness.numbers_of_names(seat.failures),
-            lacks_orders=bool(seat.wait) and seat.waiting.lacking == ("orders",),
+            lacks_orders=is_well and bool(seat.wait) and seat.waiting.lacking == ("orders",),
         )
 
 

@@ -47,8 +47,9 @@ class _Asker(NamedTuple):
 class Inquiry:
     """The questions and answers of one director; *sender* is its random number."""
 
-    def __init__(self, sender: bytes) -> None:
+    def __init__(self, sender: bytes, own_answer: Callable[[InstanceKey], Answer]) -> None:
         self._sender: Final = sender
+        self._own_answer: Final = own_answer
         self.services: Final[dict[Address, tuple[Services, float]]] = {}
         """What each peer serves, and when it said so."""
         self._serials: Final = count(int.from_bytes(sender) % 2**30)
@@ -72,13 +73,13 @@ class Inquiry:
         """
         question = self._question(now, with_services=False)
         for key in keys:
-            yield self._message(key, wire.QUESTION, question, unsummed=False)
+            yield self._message(key, question, unsummed=False)
             is_repeated = now - self._queried.get(key, -inf) < 2 * QUESTION_INTERVAL
             self._queried[key] = now
             answers = (found.answer for found in self.answers(key, now).values())
             is_enough = any(answer.condition and not answer.problem for answer in answers)
             if is_repeated and key in old_too and not is_enough:
-                yield self._message(key, wire.QUESTION, question, unsummed=True)
+                yield self._message(key, question, unsummed=True)
 
     def query_services(
         self, keys: Iterable[InstanceKey], now: float
@@ -93,12 +94,11 @@ class Inquiry:
         if ways:
             yield NeedServices()
         for key, is_old in dict.fromkeys(ways.values()):
-            yield self._message(key, wire.QUESTION, question, unsummed=is_old)
+            yield self._message(key, question, unsummed=is_old)
 
     def _question(self, now: float, *, with_services: bool) -> Question:
-        self._open = {
-            serial: sent for serial, sent in self._open.items() if now - sent <= SERVICES_TIMEOUT
-        }
+        oldest = now - SERVICES_TIMEOUT
+        self._open = {serial: sent for serial, sent in self._open.items() if sent >= oldest}
         question = Question(next(self._serials), with_services)
         self._open[question.serial] = now
         return question
@@ -123,42 +123,34 @@ class Inquiry:
 
     def on_question(
         self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
-    ) -> None:
-        """Note *question*, so that its sender gets this and further answers."""
-        askers = self._askers[key] = self.askers(key, now)
+    ) -> Iterator[SendMessage | NeedServices]:
+        """Answer *question*, and note it, so that its sender gets further answers."""
+        askers = self._askers[key] = self._recent_askers(key, now)
         if message.sender in askers or len(askers) < MAX_PEERS:
             askers[message.sender] = asker = _Asker(question, message.unsummed, now)
             if question.with_services:
                 self._waiting[key, message.sender] = asker
+            yield NeedServices() if question.with_services else self._reply(key, asker)
 
-    def answer(
-        self, key: InstanceKey, answer: Answer, now: float, only: bytes | None = None
-    ) -> Iterator[SendMessage]:
-        """Send *answer* to the peers that follow the condition of *key*, or *only* to one."""
-        for sender, asker in self.askers(key, now).items():
-            if only in {None, sender}:
-                yield self._reply(key, asker, answer)
+    def on_change(self, key: InstanceKey, now: float) -> list[SendMessage]:
+        """Send the new condition of *key* to the peers that follow it."""
+        return [self._reply(key, asker) for asker in self._recent_askers(key, now).values()]
 
-    def answer_fully(
-        self, keys: Container[InstanceKey], answer: Callable[[InstanceKey], Answer], own: Services
-    ) -> Iterator[SendMessage]:
+    def answer_fully(self, keys: Container[InstanceKey], own: Services) -> list[SendMessage]:
         """Send the answers for *keys* that have waited for the *own* services."""
         waiting, self._waiting = self._waiting, {}
-        for (key, _), asker in waiting.items():
-            if key in keys:
-                yield self._reply(key, asker, replace(answer(key), services=own))
+        return [self._reply(key, asker, own) for (key, _), asker in waiting.items() if key in keys]
 
-    def askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
+    def _recent_askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
         """Return the peers that follow the condition of *key*."""
         found, oldest = self._askers.get(key, {}), now - ANSWER_TIMEOUT
         return {sender: last for sender, last in found.items() if last.received >= oldest}
 
-    def _reply(self, key: InstanceKey, asker: _Asker, answer: Answer) -> SendMessage:
-        numbered = replace(answer, serial=asker.question.serial)
-        return self._message(key, wire.ANSWER, numbered, unsummed=asker.unsummed)
+    def _reply(self, key: InstanceKey, asker: _Asker, own: Services | None = None) -> SendMessage:
+        answer = replace(self._own_answer(key), serial=asker.question.serial, services=own)
+        return self._message(key, answer, unsummed=asker.unsummed)
 
-    def _message(
-        self, key: InstanceKey, kind: int, content: Question | Answer, *, unsummed: bool
-    ) -> SendMessage:
-        data = msgspec.msgpack.encode(content)
+    def _message(self, key: InstanceKey, body: Question | Answer, *, unsummed: bool) -> SendMessage:
+        kind = wire.QUESTION if isinstance(body, Question) else wire.ANSWER
+        data = msgspec.msgpack.encode(body)
         return SendMessage(key, wire.PeerMessage(kind, self._sender, data, unsummed=unsummed))

@@ -147,7 +147,7 @@ def _with_links(found: Answered, source: Address, links: Condition) -> Condition
 
 
 def _why_not(peer: Condition, answer: Answer, own: Condition) -> str:
-    if (criterion := outranks(own, peer)) and not peer.is_refused:
+    if criterion := outranks(own, replace(peer, is_refused=False)):
         return criterion.value
     cause = answer.failures or "a tracked object"
     return f"has a lower priority, because {cause} has failed" if peer.loss > own.loss else ""
