@@ -315,3 +315,16 @@ def test_a_handover_lasts_beside_a_release(versions, watch):
 
     server, failed = simulate(Setup(versions=versions, watch=watch), work)
     assert (server, failed <= 50) == ("a", True)
+
+
+@pytest.mark.parametrize(("weight", "takeovers"), [("-10", []), ("-30", ["c"]), ("-60", ["c"])])
+def test_a_handed_over_director_stays_away_while_a_third_is_healthy(weight, takeovers):
+    async def work(site):
+        await site.start()
+        await site.run(10, "handover@a")
+        assert [machine.name for machine in site.holders] == ["b"]
+        began = site.loop.time()
+        await site.run(30, "program_dies@b")
+        return [name for _, name in site.takeovers(began)], [it.name for it in site.holders]
+
+    assert simulate(Setup((150, 130, 110), weight), work) == (takeovers, takeovers or ["b"])

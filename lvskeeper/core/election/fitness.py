@@ -5,7 +5,7 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.machine.instance import Instance
-from lvskeeper.core.vrrp.states import Fault, FaultKind, State
+from lvskeeper.core.vrrp.states import Fault, FaultKind, State, fault_names
 from lvskeeper.core.vrrp.wire.readiness import HANDED_OVER, IMPAIRED, IN_FAULT, STARTING
 
 FULL: Final = "its conntrack table is full"
@@ -54,23 +54,24 @@ class Health(NamedTuple):
     @classmethod
     def of(cls, members: Sequence[Instance], ignored: FaultKind | None = None) -> "Health":
         """Return the health of the unit with *members*, apart from an *ignored* impairment."""
-        able, impaired = True, False
-        for member in members:
-            able = able and member.state is not State.INIT
-            if member.state is State.FAULT:
-                able = able and not (_own(member.blocking) or member.tracking.pending)
-            counted = (fault for fault in member.impairments if fault.kind is not ignored)
-            impaired = impaired or _own(counted)
+        faults = (fault for member in members for fault in member.impairments)
+        impaired = _own(fault for fault in faults if fault.kind is not ignored)
         # A group is also in FAULT if the kernel refuses the addresses of all members.
         stuck = all(
             member.state is State.FAULT
             and not any(fault.kind is FaultKind.UNUSABLE_LINK for fault in member.faults)
             for member in members
         )
+        able = not stuck and not any(
+            member.state is State.INIT
+            or _own(member.blocking)
+            or (member.state is State.FAULT and member.tracking.pending)
+            for member in members
+        )
         losses = {term.id: term.value for member in members for term in member.tracking.losses}
         starting = any(member.tracking.waiting for member in members)
         names = tuple(dict.fromkeys(map(str, losses)))
-        return cls(able and not stuck, impaired, starting, sum(losses.values()), names)
+        return cls(able, impaired, starting, sum(losses.values()), names)
 
 
 @final
@@ -87,10 +88,8 @@ class Fall:
         """Return the fall of *instance*; it counts for two master-down times."""
         priority = instance.tracking.priority.total
         is_over = instance.state is not State.MASTER or now - self._since > 2 * instance.master_down
-        if is_over or priority >= self._highest:
-            self._highest, self._since = priority, inf
-        else:
-            self._since = min(self._since, now)
+        self._highest = priority if is_over else max(self._highest, priority)
+        self._since = min(self._since, now) if priority < self._highest else inf
         return self._highest - priority
 
 
@@ -98,16 +97,10 @@ def problem_of(instance: Instance, wait: str, *, handed_over: bool) -> str:
     """Return why *instance* should not be master, as a clause without subject."""
     if instance.state is State.INIT or instance.tracking.waiting:
         return STARTING
-    if instance.blocking:
-        return f"{IN_FAULT}: {_listed(instance.blocking)}"
-    if faults := [fault for fault in instance.impairments if fault.kind is not FaultKind.HANDOVER]:
-        return f"{IMPAIRED}: {_listed(faults)}"
+    if names := fault_names(instance.blocking or instance.impairments):
+        return f"{IN_FAULT if instance.blocking else IMPAIRED}: {', '.join(names)}"
     return HANDED_OVER if handed_over else wait and f"is not ready: {wait}"
 
 
 def _own(faults: Iterable[Fault]) -> bool:
     return any(fault.kind not in _DERIVED for fault in faults)
-
-
-def _listed(faults: Iterable[Fault]) -> str:
-    return ", ".join(sorted(map(str, faults)))

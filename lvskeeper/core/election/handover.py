@@ -66,8 +66,7 @@ class Handover:
             replaced = instance.discarded if change.cause is Cause.SILENCE else None
             # A peer whose priority has fallen would take the role, and lose it again at once.
             has_failed = replaced and not replaced.is_over(now) and replaced.priority > LOWEST
-            is_worth = not has_failed and self.hands_back
-            self._assumes_peer = self.terms.unchecked and is_worth
+            self._assumes_peer = self.terms.unchecked and self.hands_back and not has_failed
 
     def counted(self, peer: Condition) -> Condition:
         """Add to *peer* whether its failures were accepted, or have come after the order.

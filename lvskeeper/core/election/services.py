@@ -9,7 +9,6 @@ from math import inf
 from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec import Struct, field
-from msgspec.structs import replace
 
 from lvskeeper.core.election.effects import SendMessage
 from lvskeeper.core.health.comparison import Comparison, Decision
@@ -79,14 +78,12 @@ class ServiceReports:
 
     def track(self, specs: Iterable[InstanceSpec]) -> None:
         """Track the virtual servers of *specs* from now on."""
-        before, self._trackers = self._trackers, {}
+        before, self._trackers, self._tracker_of = self._trackers, {}, {}
         for spec in specs:
             if tracks := spec.services:
-                tracker = before.get(spec.key, _Tracker())
-                self._trackers[spec.key] = replace(tracker, tracks=tracks)
-        self._tracker_of = {
-            track: tracker for tracker in self._trackers.values() for track in tracker.tracks
-        }
+                tracker = self._trackers[spec.key] = before.get(spec.key, _Tracker())
+                tracker.tracks = tracks
+                self._tracker_of |= dict.fromkeys(tracks, tracker)
 
     @property
     def statuses(self) -> dict[TrackId, Status]:
@@ -112,7 +109,10 @@ class ServiceReports:
         """Note the *report* of a peer; return whether it concerns a tracked virtual server."""
         if (tracker := self._trackers.get(key)) is None or report.sender == self._sender:
             return False
-        tracker.comparison.on_report(report.sender, _evidence(report, tracker, now), now)
+        names = {wire.number_of(track.name): track.name for track in tracker.tracks}
+        entries = (entry for entry in report.entries if entry.number in names)
+        services = {names[entry.number]: _evidence(entry, now) for entry in entries}
+        tracker.comparison.on_report(report.sender, services, now)
         return True
 
     def decide(self, router: Router, now: float) -> list[Effect]:
@@ -149,9 +149,8 @@ class ServiceReports:
         return SendMessage(key, wire.message_of(wire.ServiceReport(self._sender, tuple(entries))))
 
     def _own_of(self, tracker: _Tracker) -> dict[str, Evidence]:
-        return {
-            track.name: self._own[track.name] for track in tracker.tracks if track.name in self._own
-        }
+        names = (track.name for track in tracker.tracks)
+        return {name: self._own[name] for name in names if name in self._own}
 
 
 def _may_take_over(router: Router, key: InstanceKey) -> bool:
@@ -171,14 +170,6 @@ def _entry(name: str, evidence: Evidence, now: float) -> wire.Entry:
     return wire.Entry(wire.number_of(name), evidence.served, now - evidence.since, checked)
 
 
-def _evidence(report: wire.ServiceReport, tracker: _Tracker, now: float) -> dict[str, Evidence]:
-    names = {wire.number_of(track.name): track.name for track in tracker.tracks}
-    return {
-        names[entry.number]: Evidence(
-            entry.served,
-            now - entry.changed,
-            None if entry.checked is None else now - entry.checked,
-        )
-        for entry in report.entries
-        if entry.number in names
-    }
+def _evidence(entry: wire.Entry, now: float) -> Evidence:
+    checked = None if entry.checked is None else now - entry.checked
+    return Evidence(entry.served, now - entry.changed, checked)

@@ -36,7 +36,7 @@ class Proof(IntEnum):
 
 
 @final
-class Condition(Struct, frozen=True, array_like=True, omit_defaults=True):
+class Condition(Struct, frozen=True, array_like=True):
     """The state of an instance on one director. Later versions may append fields.
 
     The members of a sync group differ only in *source* and *priority*.

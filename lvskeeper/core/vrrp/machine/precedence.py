@@ -34,12 +34,11 @@ def on_compared(state: InstanceState, event: ev.Compared, _now: float) -> None:
 
 def follow(state: InstanceState, now: float) -> None:
     """Bring the instance in line with the order; call it after each event."""
-    standing, wanted, outranked = state.standing, None, False
+    standing, wanted, criterion = state.standing, None, None
     if standing is not None and (best := successor(standing.peers)) is not None:
         criterion = outranks(best, _own(state, standing))
-        outranked = criterion is not None
         wanted = _reason_to_step_back(state, standing, best, criterion)
-    state.outranked_since = min(state.outranked_since, now) if outranked else inf
+    state.outranked_since = min(state.outranked_since, now) if criterion else inf
     if wanted != state.step_back_fault:
         old, state.step_back_fault = state.step_back_fault, wanted
         lifecycle.exchange_fault(state, old, wanted, now)
@@ -63,8 +62,7 @@ def _reason_to_step_back(
 def _follow_as_backup(state: InstanceState, now: float) -> None:
     if state.cause is Cause.PRIORITY_ZERO:
         # An impaired backup lets healthy ones go first, unless it is known to be the best one.
-        resigned = state.previous_master
-        if state.impaired and _leads(state, resigned) and not _better_backup(state, resigned):
+        if state.impaired and _leads(state, state.previous_master):
             state.deadline = min(state.deadline, now + state.resignation_skew)
         return
     if (latest := _present_master(state, now)) is None:
@@ -85,17 +83,15 @@ def _follow_as_backup(state: InstanceState, now: float) -> None:
 def _present_master(state: InstanceState, now: float) -> Claim | None:
     """Return the sender of the last advert, unless a stronger master makes it yield."""
     master, other = state.master, state.discarded
-    if master is None or other is None:
-        return master or other
-    is_beaten = other.address != master.address and other.strength < master.strength
-    return master if is_beaten and not master.is_over(now) else other
+    if master is None or other is None or master.address == other.address or master.is_over(now):
+        return other or master
+    return master if other.strength < master.strength else other
 
 
 def defer(state: InstanceState, now: float) -> None:
     """Remember when plain VRRP would take over, before an advert moves the timer."""
-    state.plain_deadline = min(
-        state.plain_deadline, now if state.waits_for_group else state.deadline
-    )
+    due = now if state.waits_for_group else state.deadline
+    state.plain_deadline = min(state.plain_deadline, due)
 
 
 def note_advert(state: InstanceState, claim: Claim) -> None:
@@ -151,7 +147,7 @@ def _better_backup(state: InstanceState, resigned: Address) -> Condition | None:
 def _leads(state: InstanceState, source: Address) -> bool:
     if (standing := state.standing) is None or (peer := _published(standing, source)) is None:
         return False
-    return outranks(_own(state, standing), peer) is not None
+    return outranks(_own(state, standing), peer) is not None and not _better_backup(state, source)
 
 
 def _own(state: InstanceState, standing: Standing) -> Condition:
