@@ -317,8 +317,8 @@ def test_a_handover_lasts_beside_a_release(versions, watch):
     assert (server, failed <= 50) == ("a", True)
 
 
-@pytest.mark.parametrize(("weight", "takeovers"), [("-10", []), ("-30", ["c"]), ("-60", ["c"])])
-def test_a_handed_over_director_stays_away_while_a_third_is_healthy(weight, takeovers):
+@pytest.mark.parametrize("weight", ["-10", "-30", "-60"])
+def test_a_handed_over_director_stays_away_while_a_third_is_healthy(weight):
     async def work(site):
         await site.start()
         await site.run(10, "handover@a")
@@ -327,4 +327,4 @@ def test_a_handed_over_director_stays_away_while_a_third_is_healthy(weight, take
         await site.run(30, "program_dies@b")
         return [name for _, name in site.takeovers(began)], [it.name for it in site.holders]
 
-    assert simulate(Setup((150, 130, 110), weight), work) == (takeovers, takeovers or ["b"])
+    assert simulate(Setup((150, 130, 110), weight), work) == (["c"], ["c"])

@@ -294,7 +294,9 @@ class Election:
         try:
             if message.kind == wire.QUESTION:
                 question = msgspec.msgpack.decode(message.content, type=Question)
-                return [*self.review(now), *self.inquiry.on_question(key, message, question, now)]
+                effects = self.review(now)
+                self._changed.add(key)
+                return [*effects, *self.inquiry.on_question(key, message, question, now)]
             answer = readiness.read_answer(message.content)
         except msgspec.DecodeError:
             return []
@@ -422,6 +424,7 @@ class Election:
                 self._is_published = False
                 yield from self.inquiry.on_change(key, now)
             is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
+            is_low |= bool(own.lowered and self.inquiry.askers(key, now))  # see order.ranking()
             asks = own.able and (is_low or (bool(wait or flaps) and not own.master))
             _set_membership(self._active, key, is_member=asks)
             standing = None
@@ -479,7 +482,4 @@ class Election:
 
 
 def _set_membership(keys: set[InstanceKey], key: InstanceKey, *, is_member: bool) -> None:
-    if is_member:
-        keys.add(key)
-    else:
-        keys.discard(key)
+    (keys.add if is_member else keys.discard)(key)

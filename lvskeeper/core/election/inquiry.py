@@ -125,7 +125,7 @@ class Inquiry:
         self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
     ) -> Iterator[SendMessage | NeedServices]:
         """Answer *question*, and note it, so that its sender gets further answers."""
-        askers = self._askers[key] = self._recent_askers(key, now)
+        askers = self._askers[key] = self.askers(key, now)
         if message.sender in askers or len(askers) < MAX_PEERS:
             askers[message.sender] = asker = _Asker(question, message.unsummed, now)
             if question.with_services:
@@ -134,14 +134,14 @@ class Inquiry:
 
     def on_change(self, key: InstanceKey, now: float) -> list[SendMessage]:
         """Send the new condition of *key* to the peers that follow it."""
-        return [self._reply(key, asker) for asker in self._recent_askers(key, now).values()]
+        return [self._reply(key, asker) for asker in self.askers(key, now).values()]
 
     def answer_fully(self, keys: Container[InstanceKey], own: Services) -> list[SendMessage]:
         """Send the answers for *keys* that have waited for the *own* services."""
         waiting, self._waiting = self._waiting, {}
         return [self._reply(key, asker, own) for (key, _), asker in waiting.items() if key in keys]
 
-    def _recent_askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
+    def askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
         """Return the peers that follow the condition of *key*."""
         found, oldest = self._askers.get(key, {}), now - ANSWER_TIMEOUT
         return {sender: last for sender, last in found.items() if last.received >= oldest}

@@ -10,7 +10,7 @@ from math import inf
 from operator import attrgetter
 from typing import Final, NamedTuple, final
 
-from lvskeeper.core.resources.resource import MAX_DOUBLINGS, Action, Phase, Resource
+from lvskeeper.core.resources.resource import Action, Phase, Resource, doubled
 from lvskeeper.core.vrrp.order import Condition, successor
 from lvskeeper.core.vrrp.wire.readiness import Resources, numbers_of_names
 from lvskeeper.units import Address
@@ -25,8 +25,8 @@ MARK_TIMEOUT: Final = 45.0
 """Seconds for which a failed start counts against a backup while the master serves well."""
 RETURN_TIMEOUT: Final = 900.0
 """The same for a backup that may then replace a master that works. It doubles with each failure."""
-TURN_INTERVAL, MAX_TURN_INTERVAL = 60.0, 240.0
-"""Seconds that a master whose start fails has until the next director tries; they grow."""
+TURN_INTERVAL: Final = 60.0
+"""Seconds that a master whose start fails has until the next director tries; it doubles too."""
 
 
 @final
@@ -126,7 +126,7 @@ class Chain:
             has_worked=self._has_worked,
             unfit=self._is_unfit,
             names=numbers_of_names(found.spec.name for found in self._wanted),
-            service_fails=any(found.spec.has_stop for found in self._failed),
+            service_fails=all(found.spec.has_stop for found in self._failed),
         )
 
     # -- inputs
@@ -140,9 +140,7 @@ class Chain:
         for found in self.resources:
             if found.is_retired or role is not Role.OPEN:
                 found.want(now, started=role is Role.MASTER and not found.is_retired)
-        self.resources = [
-            found for found in self.resources if found.may_run or not found.is_retired
-        ]
+        self.resources = [kept for kept in self.resources if kept.may_run or not kept.is_retired]
         for source, peer in peers.items():
             # A cloud follows the last caller.
             if peer.resources.starts not in {0, self._starts_of_peers.get(source)}:
@@ -204,7 +202,7 @@ class Chain:
         if master is not None and master.resources.failing:
             if min(age, now - self._master_failed_at) >= self._turn_interval(master):
                 self.mark = Mark.WAITS
-        elif age > RETURN_TIMEOUT * 2 ** min(self._failed_turns - 1, MAX_DOUBLINGS):
+        elif age > doubled(RETURN_TIMEOUT, self._failed_turns - 1):
             self.mark = Mark.NONE
         elif master is None or master.resources.work:
             # A director that waits also replaces a master that has merely lost some priority.
@@ -218,15 +216,16 @@ class Chain:
 
     def _turn_interval(self, master: Peer) -> float:
         """Return how long to leave the role to a *master* whose start fails too."""
-        theirs = master.resources
-        own = _apart_from_start(self.own, self._is_unfit, self._has_worked)
-        other = _apart_from_start(master.condition, theirs.unfit, theirs.has_worked)
-        if successor((other, own)) is own:
+        # The failed starts cancel out in the order, and only the last caller counts as ready.
+        theirs, priority, waits = master.resources, master.condition.priority, not self._has_worked
+        own = Condition(priority=self.own.priority, impaired=self._is_unfit, waits=waits)
+        other = Condition(priority=priority, impaired=theirs.unfit, waits=not theirs.has_worked)
+        is_last = all(not peer.condition.able or peer.resources.failing for peer in self._peers)
+        if is_last and successor((other, own)) is own:
             return 0.0
-        if theirs.service_fails:
-            return min(TURN_INTERVAL * self._failed_turns, MAX_TURN_INTERVAL)
         # A cloud whose API is down still sends the clients to its last caller.
-        return inf if theirs.has_worked else MAX_TURN_INTERVAL
+        factor = 1 if theirs.service_fails else inf if theirs.has_worked else 4
+        return factor * doubled(TURN_INTERVAL, self._failed_turns - 1)
 
     # -- outputs
 
@@ -251,12 +250,7 @@ class Chain:
             action = found.action_as_master
             earliest = self.waits_until() if action is Action.START else -inf
             steps.append(Step(found, action, max(found.due, earliest)))
-            is_ready = found.phase is Phase.STARTED if found.spec.warmup else found.has_begun
+            is_ready = found.has_begun and not found.is_warming
             if not is_ready and not (found.failures and self._is_in_effect(found)):
                 break
         return min((step for step in steps if step.due < inf), key=attrgetter("due"), default=None)
-
-
-def _apart_from_start(found: Condition, unfit: bool, has_worked: bool) -> Condition:
-    """Return a condition for the order if a start fails everywhere: the last caller is ready."""
-    return Condition(priority=found.priority, impaired=unfit, waits=not has_worked)

@@ -10,13 +10,18 @@ FIRST_PAUSE, LONGEST_PAUSE = 1.0, 15.0
 """Seconds between two attempts; the pause doubles with each failure."""
 CHECK_DELAY: Final = 0.5
 """Seconds from a start to the first check, so that a program that exits at once does not pass."""
-MAX_DOUBLINGS: Final = 5
-"""Of the pause before a resource is taken back from another master."""
+RESTART_DELAY: Final = 300.0
+"""Seconds after its warm-up until a resource that never works is restarted; it may only be slow."""
+
+
+def doubled(seconds: float, times: int) -> float:
+    """Return *seconds*, doubled so many *times* but five at most."""
+    return seconds * 2.0 ** min(times, 5)
 
 
 def pause_after(failures: int) -> float:
     """Return the seconds until the next attempt."""
-    return min(FIRST_PAUSE * 2.0 ** min(failures - 1, 16), LONGEST_PAUSE)
+    return min(doubled(FIRST_PAUSE, failures - 1), LONGEST_PAUSE)
 
 
 @final
@@ -77,8 +82,7 @@ class Resource:
         """Whether it still works a whole interval after its start."""
         self._is_doubted = self._is_left = self._is_suspect = self._has_relapsed = False
         self._ended_at = self._doubted_at = self._started_at = -inf
-        self._first_start, self._restarts = inf, 0
-        """Of the present warm-up, and how many earlier ones have ended in a restart."""
+        self._first_start = inf
         self._doubts = 0
         """How many commands in a row were due because of :meth:`verify`."""
 
@@ -91,6 +95,11 @@ class Resource:
     def has_begun(self) -> bool:
         """Whether its last start has succeeded, so that it works or waits for a check."""
         return self.phase in {Phase.STARTING, Phase.STARTED} and self._next is Action.CHECK
+
+    @property
+    def is_warming(self) -> bool:
+        """Whether it has not passed its check yet, and still has time for that."""
+        return 0 <= self._ended_at - self._first_start < self.spec.warmup
 
     @property
     def action_as_master(self) -> Action:
@@ -109,7 +118,7 @@ class Resource:
 
     def _begin(self, phase: Phase, now: float) -> None:
         self._enter(phase, now)
-        self.failures, self._first_start, self._restarts = 0, inf, 0
+        self.failures, self._first_start = 0, inf
 
     def verify(self, now: float) -> None:
         """Make its check due, or its start if it has no check."""
@@ -156,12 +165,12 @@ class Resource:
     def _wait_for_check(self, now: float) -> None:
         self._enter(Phase.STARTING, now, Action.CHECK)
         self.due, age = self._started_at + self.spec.interval, now - self._first_start
-        if age < self.spec.warmup:
+        if self.is_warming:
             self.due = min(self.due, now + max(CHECK_DELAY, age / 20))
 
     def _on_success(self, now: float) -> None:
         self._enter(Phase.STARTED, now, Action.CHECK)
-        self.due, self._first_start, self._restarts = self._started_at + self.spec.interval, inf, 0
+        self.due, self._first_start = self._started_at + self.spec.interval, inf
         if now >= self.due or not self.spec.warmup:
             self.is_stable, self._has_relapsed = True, False
             self.due = now + self.spec.interval if self.spec.has_check else inf
@@ -186,14 +195,13 @@ class Resource:
                 self.failures = max(self.failures + 1, spec.attempts)
             elif age >= spec.warmup:
                 self.failures += is_late
-            # It may only be slow, so each restart gives it twice the time.
-            if age >= 2 ** (self._restarts + 1) * spec.warmup > 0:
-                self._next, self._first_start, self._restarts = Action.STOP, inf, self._restarts + 1
+            if age >= spec.warmup + RESTART_DELAY:
+                self._next, self._first_start = Action.STOP, inf
 
     def leave_to_rival(self, now: float) -> None:
         """Delay the start after a failed check, if an unheard master may take it away each time."""
         if (excess := self.failures - self.spec.attempts) > 0 and not self.spec.has_stop:
-            self.due = now + self.spec.interval * 2 ** min(excess, MAX_DOUBLINGS)
+            self.due = now + doubled(self.spec.interval, excess)
             self._is_left = True
 
     def _enter(self, phase: Phase, now: float, then: Action = Action.START) -> None:

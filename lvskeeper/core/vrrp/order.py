@@ -4,7 +4,7 @@ The order comes before VRRP's priorities. If neither director outranks the other
 in keepalived.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable, Iterator
 from enum import Enum, IntEnum
 from math import inf
 from typing import Final, NamedTuple, final
@@ -141,14 +141,17 @@ def outranks(first: Condition, second: Condition) -> Criterion | None:
     return None
 
 
-def place(condition: Condition, directors: Collection[Condition]) -> int:
-    """Return how many *directors* outrank *condition*; VRRP decides between equal places."""
-    return sum(outranks(other, condition) is not None for other in directors)
+def ranking(directors: Iterable[Condition]) -> Iterator[Condition]:
+    """Yield the best first: VRRP's choice, unless another outranks it and so takes its place."""
+    left = sorted(directors, key=lambda peer: (peer.priority, peer.source), reverse=True)
+    while left:
+        best = left[0]
+        while better := [peer for peer in left if outranks(peer, best)]:
+            best = better[0]
+        left.remove(best)
+        yield best
 
 
 def successor(candidates: Iterable[Condition]) -> Condition | None:
     """Return the director that would be master if only the *candidates* were there."""
-    able = [candidate for candidate in candidates if candidate.able]
-    return max(
-        able, key=lambda peer: (-place(peer, able), peer.priority, peer.source), default=None
-    )
+    return next(ranking(candidate for candidate in candidates if candidate.able), None)

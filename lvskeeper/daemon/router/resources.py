@@ -205,12 +205,12 @@ class Resources(Component):
 
     async def _run(self, unit: _Unit, step: Step, ended: asyncio.Event) -> None:
         found, action, config = step.resource, step.action, self._configs[step.resource]
-        name, was_started = found.spec.name, found.has_begun
+        name, before = found.spec.name, found.phase
         script = {Action.CHECK: config.check, Action.STOP: config.stop}.get(action) or config.start
         options = RunOptions(secure=self._spec.script_security, examines=action is Action.CHECK)
         facts = {"resource": name, "action": action.value, "router_id": self._spec.router_id}
         if action is Action.CHECK and config.vrrp_check is not None:
-            result = await self._probe(config.vrrp_check, found.phase, ended)
+            result = await self._probe(config.vrrp_check, found, ended)
         else:
             result = await self._scripts.run(
                 script, found.spec.timeout, facts, stop=ended, options=options
@@ -223,25 +223,35 @@ class Resources(Component):
         unit.blocked_until = now + FIRST_PAUSE if result.host else -inf
         unit.chain.on_end(step, now, ok=None if is_lost else ok)
         if ok and not is_lost:
-            if found.phase is not Phase.STARTING and not found.failures:
+            is_culprit = unit.chain.mark is not Mark.NONE and unit.chain.culprit == name
+            if found.phase is not Phase.STARTING and not (found.failures or is_culprit):
                 self._failures.pop(found, None)
-            if action is Action.STOP:
-                self._emit(events.ResourceStopped(name, format_duration(outcome.seconds)))
-            elif action is Action.START or not was_started:
-                took = format_duration(outcome.seconds)
-                self._emit(events.ResourceStarted(name, action.value, took))
+            self._report_success(step, before, outcome)
         elif not (is_lost or is_expected):
             self._failures[found] = action, outcome
             how, output = how_it_failed(outcome), outcome.output.strip()
-            if not (found.has_begun and found.phase is Phase.STARTING):  # else it warms up
+            if not (action is Action.CHECK and found.is_warming):
                 self._emit(events.ResourceFailed(name, action.value, how, found.failures, output))
         self._review()
 
-    async def _probe(self, check: TrackedCheck, phase: Phase, ended: asyncio.Event) -> ScriptResult:
+    def _report_success(self, step: Step, before: Phase, outcome: ScriptOutcome) -> None:
+        found, took = step.resource, format_duration(outcome.seconds)
+        has_warmed_up = before is Phase.STARTING and found.phase is Phase.STARTED
+        if step.action is Action.STOP:
+            self._emit(events.ResourceStopped(found.spec.name, took))
+        elif before is Phase.UNKNOWN:
+            self._emit(events.ResourceStarted(found.spec.name, step.action.value, took))
+        elif has_warmed_up if found.spec.warmup else step.action is Action.START:
+            self._emit(events.ResourceStarted(found.spec.name, Action.START.value, took))
+
+    async def _probe(
+        self, check: TrackedCheck, found: Resource, ended: asyncio.Event
+    ) -> ScriptResult:
         """Run a ``vrrp_check`` in place of a command. Without a result, nothing changes."""
-        is_first = phase is Phase.UNKNOWN
+        is_first = found.phase is Phase.UNKNOWN
+        has_passed = found.phase is Phase.STARTED and found not in self._failures
         probing = asyncio.create_task(
-            self._checks.verdict(check, check.spec.fall if phase is Phase.STARTED else 1)
+            self._checks.verdict(check, check.spec.fall if has_passed else 1)
         )
         waiting = asyncio.create_task(ended.wait())
         await asyncio.wait({probing, waiting}, return_when=asyncio.FIRST_COMPLETED)
@@ -262,7 +272,9 @@ class Resources(Component):
         )
 
     def _view(self, found: Resource, chain: Chain, now: float) -> ResourceView:
-        action, outcome = self._failures.get(found, (None, None))
+        gave_way = chain.mark is not Mark.NONE and chain.culprit == found.spec.name
+        is_over = found.phase is Phase.STOPPED and not gave_way
+        action, outcome = (None, None) if is_over else self._failures.get(found, (None, None))
         is_probe = action is Action.CHECK and self._configs[found].vrrp_check is not None
         keyword = action and action.value + "_command" * (not is_probe)
         return ResourceView(
@@ -274,7 +286,7 @@ class Resources(Component):
             outcome.output.strip() if outcome else "",
             waits_for_peer=found.phase is Phase.STARTING and chain.waits_until() > now,
             is_overdue=found.phase is Phase.STARTING and now - found.since > found.spec.interval,
-            gave_way=chain.mark is not Mark.NONE and chain.culprit == found.spec.name,
+            gave_way=gave_way,
         )
 
     @override

@@ -7,13 +7,13 @@ from lvskeeper.observe.events.event import Event, Level
 
 @final
 class ResourceStarted(Event, frozen=True):
-    """The start of a resource has succeeded, or its check has found it running."""
+    """A resource has started, and has passed its check if it has a warm-up; or it was running."""
 
     NAME: ClassVar = "resource_started"
     LEVEL: ClassVar = Level.NOTICE
     resource: Annotated[str, "its name"]
     by: Annotated[str, "`start` or `check`"]
-    took: Annotated[str, "the duration of that command"]
+    took: Annotated[str, "the duration of the last command"]
 
 
 @final

@@ -49,7 +49,7 @@ _NO_REPLIES: Final = (
 _RETRIES: Final = "Remove the cause; lvskeeper tries again by itself."
 _TRY_AGAIN: Final = (
     "Read `lvskeeper events -e resource_failed`, and repair the cause. This director tries again "
-    "by itself; `lvskeeper restart` here ends its wait, and may bring the clients back."
+    "by itself, in 15 minutes or more if the master works. `lvskeeper restart` here ends that wait."
 )
 _NO_REACTION: Final = "The kernel keeps forwarding, but this process reacts to no failure."
 _OTHERS: Final = "New clients go to the other real servers, if any are up."
@@ -111,7 +111,7 @@ class ProblemKind(_Facts, Enum):
     )  # fmt: skip
     RESOURCE_FAILS = (
         Cost.OUTAGE, "Clients that need it are not served; lvskeeper keeps trying.",
-        "Repair it; `lvskeeper explain instance {}` has the output of the command.",
+        "Repair it, or give a slow one more `warmup`; `lvskeeper explain instance {}` has details.",
         "ResourceFails",
     )  # fmt: skip
     RESOURCE_STAYS = (

@@ -302,7 +302,7 @@ def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
         elif resource.state == Phase.STARTED.value and resource.failures:
             kind, text = Kind.RESOURCE_FAILS, f"{who} has passed no check since it failed"
         elif resource.is_overdue and resource.failure:
-            kind, text = Kind.RESOURCE_FAILS, f"{who} has passed no check since its start"
+            kind, text = Kind.RESOURCE_FAILS, f"{who} is still starting, and has passed no check"
         elif resource.state == Phase.STOPPING.value and resource.failures:
             kind, text = Kind.RESOURCE_STAYS, f"{who} does not stop"
         elif resource.gave_way:

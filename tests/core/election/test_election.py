@@ -137,3 +137,9 @@ def test_a_handover_does_not_wait_for_orders_that_would_change_nothing():
     unfit = Elector().track(FATAL), Elector().track(IMPAIRING), Elector().problem()
     for lb in (*unfit, Elector().hand_over(), elected()):
         assert not lb.lack_orders().ask().lacks_orders
+
+
+def test_a_director_that_has_lost_priority_asks_only_while_a_peer_asks():
+    assert not elected().track(WEIGHTED).sent(Question)
+    assert not elected().receive(Question(7)).sent(Question)
+    assert Elector().track(WEIGHTED).receive(Question(7)).sent(Question)

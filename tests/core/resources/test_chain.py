@@ -4,7 +4,7 @@ from math import inf
 
 import pytest
 from msgspec.structs import replace
-from support.vrrp.machine_shorthand import HIGH
+from support.vrrp.machine_shorthand import HIGH, LOW
 from support.vrrp.resource_specs import ADDRESS, DISK, PLAIN, SERVICE
 
 from lvskeeper.core.resources.chain import Chain, Mark, Peer, Role
@@ -291,11 +291,26 @@ def test_with_nopreempt_the_mark_of_the_higher_priority_expires_soon():
     assert one.marks(serves(priority=90), 46) == "none"
 
 
-@pytest.mark.parametrize(("failures", "seconds"), [(1, 60), (2, 120), (9, 240)])
+@pytest.mark.parametrize(("failures", "seconds"), [(1, 60), (2, 120), (9, 1920)])
 def test_if_a_service_starts_nowhere_the_turns_get_slower(failures, seconds):
     one, master = Director(SERVICE).fail(failures), fails(service_fails=True, has_worked=True)
     one.run(Role.OTHER, 50, peer(master=True))  # its warm-up does not count
     assert one.marks(master, seconds - 1, seconds) == "impaired waits"
+
+
+@pytest.mark.parametrize(("third", "mark"), [(peer(), "impaired"), (peer(able=False), "waits")])
+def test_a_healthy_third_director_tries_before_the_role_returns(third, mark):
+    one = Director(SERVICE).fail()
+    answers = {HIGH: fails(priority=90), LOW: third}
+    peers = {source: Peer(said, one.now, state) for source, (said, state) in answers.items()}
+    one.chain.follow(Role.OTHER, peers, one.now)
+    assert one.chain.mark.value == mark
+
+
+def test_the_next_resource_starts_when_a_warm_up_has_ended_in_vain():
+    one = Director(SERVICE, DISK)
+    assert "start disk" not in one.run(Role.MASTER, 49, failing="check")
+    assert "start disk" in one.run(Role.MASTER, 2, failing="check")
 
 
 def test_a_turn_does_not_count_the_time_with_two_masters():

@@ -3,9 +3,8 @@
 from math import inf
 
 import pytest
-from support.vrrp.resource_specs import ADDRESS, PLAIN, SERVICE
-
 from msgspec.structs import replace
+from support.vrrp.resource_specs import ADDRESS, PLAIN, SERVICE
 
 from lvskeeper.core.resources.resource import Action, Phase, Resource
 
@@ -73,10 +72,8 @@ def test_a_warm_up_in_vain_uses_up_the_attempts_and_ends_the_quick_checks():
     assert (run("+-"), run.resource.failures) == ("start@1 check@11", 4)
 
 
-def test_a_service_that_never_works_gets_twice_the_time_after_each_restart():
-    assert [it for it in Run().fail_checks(700) if "stop" in it] == [
-        "stop@100", "stop@300", "stop@700",
-    ]  # fmt: skip
+def test_a_service_that_never_works_is_restarted_five_minutes_after_its_warm_up():
+    assert [it for it in Run().fail_checks(700) if "stop" in it] == ["stop@350", "stop@700"]
 
 
 def test_one_lost_probe_stops_nothing_and_two_restart_the_service():

@@ -87,10 +87,10 @@ def test_a_wait_a_handover_and_a_doubt_each_keep_a_director_back():
     assert not Condition().is_kept_back
 
 
-def test_the_successor_loses_to_the_fewest_others_and_then_wins_by_vrrp():
+def test_a_healthy_third_takes_the_place_of_a_director_that_is_handed_over():
     first, second = replace(AWAY, priority=150), Condition(priority=120, lowered=10)
     assert successor([first, second]) == first
-    assert successor([first, second, Condition(priority=110)]) == second
+    assert successor([first, second, Condition(priority=110)]).priority == 110
     assert successor([Condition(able=False)]) is None
 
 

@@ -59,6 +59,7 @@ SETUPS = [
     *(replace(setup, watch=True) for setup in FILES + NETWORKS),
     Setup(lines="notify /bin/true"),
     Setup(lines="notify /bin/true", watch=True, layout="group"),
+    Setup((150, 130, 110), "-30"),
     Setup(waits=True),
     Setup((255, 100), "0", waits=True),
     Setup(waits=True, watch=True, layout="group"),

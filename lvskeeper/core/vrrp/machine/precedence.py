@@ -17,7 +17,7 @@ from lvskeeper.core.vrrp.machine import lifecycle
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.instance_state import InstanceState
 from lvskeeper.core.vrrp.machine.timers import LOWEST, skew_time
-from lvskeeper.core.vrrp.order import Condition, Criterion, Standing, outranks, place, successor
+from lvskeeper.core.vrrp.order import Condition, Criterion, Standing, outranks, ranking, successor
 from lvskeeper.core.vrrp.states import HANDOVER, Cause, Fault, FaultKind, State
 from lvskeeper.units import Address
 
@@ -35,8 +35,10 @@ def on_compared(state: InstanceState, event: ev.Compared, _now: float) -> None:
 def follow(state: InstanceState, now: float) -> None:
     """Bring the instance in line with the order; call it after each event."""
     standing, wanted, criterion = state.standing, None, None
-    if standing is not None and (best := successor(standing.peers)) is not None:
-        criterion = outranks(best, _own(state, standing))
+    if standing is not None and (able := [peer for peer in standing.peers if peer.able]):
+        own = _own(state, standing)
+        best = next(peer for peer in ranking([own, *able]) if peer is not own)
+        criterion = _precedes(best, own, standing)
         wanted = _reason_to_step_back(state, standing, best, criterion)
     state.outranked_since = min(state.outranked_since, now) if criterion else inf
     if wanted != state.step_back_fault:
@@ -62,7 +64,9 @@ def _reason_to_step_back(
 def _follow_as_backup(state: InstanceState, now: float) -> None:
     if state.cause is Cause.PRIORITY_ZERO:
         # An impaired backup lets healthy ones go first, unless it is known to be the best one.
-        if state.impaired and _leads(state, state.previous_master):
+        gone, known = state.previous_master, state.standing
+        leads = known and (old := _published(known, gone)) and outranks(_own(state, known), old)
+        if state.impaired and leads and not _better_backup(state, gone):
             state.deadline = min(state.deadline, now + state.resignation_skew)
         return
     if (latest := _present_master(state, now)) is None:
@@ -106,9 +110,15 @@ def defers_to(state: InstanceState, master: Claim) -> bool:
     """Return whether this backup leaves the addresses to *master*, whatever the priorities are."""
     if (standing := state.standing) is None:
         return False
-    own, other = _own(state, standing), _condition_of(state, standing, master)
-    directors = [own, other, *(peer for peer in standing.peers if peer.source != master.address)]
-    return place(other, directors) < place(own, directors)
+    return bool(_precedes(_condition_of(state, standing, master), _own(state, standing), standing))
+
+
+def _precedes(other: Condition, own: Condition, standing: Standing) -> Criterion | None:
+    """Like :func:`outranks`, but *other* may also have the place of a third that is kept back."""
+    rest = (peer for peer in standing.peers if peer.source != other.source)
+    ranked = [*ranking([own, other, *rest])]
+    stands_in = ranked.index(other) < ranked.index(own) and other.priority < own.priority
+    return outranks(other, own) or (Criterion.HANDED_OVER if stands_in else None)
 
 
 def ignores(state: InstanceState, master: Claim) -> bool:
@@ -142,12 +152,6 @@ def _better_backup(state: InstanceState, resigned: Address) -> Condition | None:
         return None
     best = successor(peer for peer in standing.peers if peer.source != resigned)
     return best if best and outranks(best, _own(state, standing)) else None
-
-
-def _leads(state: InstanceState, source: Address) -> bool:
-    if (standing := state.standing) is None or (peer := _published(standing, source)) is None:
-        return False
-    return outranks(_own(state, standing), peer) is not None and not _better_backup(state, source)
 
 
 def _own(state: InstanceState, standing: Standing) -> Condition:

@@ -79,7 +79,7 @@ class Resources(Struct, frozen=True, array_like=True):
     names: frozenset[int] | None = None
     """Of those in its file, by :func:`numbers_of_names`; ``None`` from a version without it."""
     service_fails: bool = False
-    """Whether one with a stop has failed, so that a cloud's address alone serves no client."""
+    """Whether all that have failed have a stop, so that no cloud's API seems to be down."""
 
 
 @final

@@ -225,15 +225,17 @@ def test_a_wait_ends_when_a_failed_master_beats_or_outlives_the_healthy_master(a
     assert takeover(standing, 1, sends(50), at, sends(priority, HIGH)) == due
 
 
-def test_a_backup_that_loses_to_a_third_director_leaves_a_failed_master_to_that_director():
-    failed = replace(PEER, lowered=10)
-    assert takeover(compared(WAITS, failed), 1, sends(50)) == DOWN
-    assert takeover(compared(WAITS, failed, THIRD), 1, sends(50)) == 1 + DOWN
+def test_a_backup_that_waits_replaces_a_failed_master_if_no_third_director_does():
+    own, failed = replace(WAITS, priority=100), replace(PEER, lowered=10)
+    assert takeover(compared(own, failed), 1, sends(50)) == DOWN
+    assert takeover(compared(own, failed, THIRD), 1, sends(50)) == DOWN
 
 
 def test_an_old_answer_of_the_master_does_not_count_as_a_third_director():
-    peers = replace(PEER, leaving=True, lowered=10), replace(THIRD, proof=Proof.TRAFFIC)
-    assert takeover(compared(Condition(proof=Proof.NONE), *peers), 1, sends(50)) == 1 + DOWN
+    own, old = Condition(priority=100, lowered=10), replace(PEER, leaving=True, waits=True)
+    assert (
+        takeover(compared(own, old, replace(THIRD, priority=150, waits=True)), 1, sends(50)) == DOWN
+    )
 
 
 def test_an_answer_after_a_stall_does_not_hide_that_adverts_may_have_been_lost():
@@ -273,6 +275,14 @@ def test_a_healthy_backup_may_finish_the_test_of_its_links_after_a_resignation()
 
 
 # -- three or more directors
+
+
+def test_a_lowered_director_gives_way_to_a_third_that_stands_in_for_a_handed_over_one():
+    own, away = Condition(priority=100, lowered=10), Condition(LOW, 150, handed_over=True)
+    for peers, gives_way in (((away, THIRD), True), ((THIRD,), False), ((away,), False)):
+        old = play(master(spec()), compared(replace(own, master=True), *peers))
+        assert (HANDOVER in old.faults) is gives_way
+    assert takeover(compared(own, away, THIRD), 1, sends(64, HIGH)) == 1 + DOWN
 
 
 def would_replace(own, holder, directors):
