@@ -20,7 +20,7 @@ import msgspec
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.fitness import Facts, Fall, Health, problem_of
 from lvskeeper.core.election.handover import Handover, Terms
-from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Inquiry
+from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Answered, Inquiry
 from lvskeeper.core.election.other_master import OtherMaster
 from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
 from lvskeeper.core.election.waits import Delay, Waiting
@@ -85,8 +85,7 @@ class Election:
         self.peers: Final = PeerConditions(self.inquiry, self.resources)
         self.mute: Final[set[InstanceKey]] = set()
         """The instances whose last advert could not be sent to any destination."""
-        self.rivals: frozenset[InstanceKey] = frozenset()
-        """The masters that have left the clients to a second one."""
+        self._rivals: frozenset[InstanceKey] = frozenset()
         self._problems: Final[dict[str, str]] = {}
         """Why this director is not ready, by the parts that say so."""
         self._facts = Facts()
@@ -143,6 +142,10 @@ class Election:
         if (seat := self._seats.get(key)) is not None and problem != seat.flapping:
             seat.flapping = problem
             self._changed.add(key)
+
+    def set_rivals(self, keys: Iterable[InstanceKey]) -> None:
+        """Note the masters that have left the clients to a second one."""
+        self._rivals = frozenset(keys)
 
     def set_conntrack_full(self, *, is_full: bool) -> None:
         """Note whether the conntrack table is nearly full."""
@@ -325,7 +328,15 @@ class Election:
         seat.stranger_queried = now
         return [*self.inquiry.query([key], now)]
 
+    def follow_peers(self, key: InstanceKey, now: float) -> list[out.Effect]:
+        """Ask the peers of *key*; they also send each change in the next seconds."""
+        return [*self.inquiry.query([key], now)]
+
     # -- what others ask
+
+    def answers(self, key: InstanceKey, now: float) -> dict[Address, Answered]:
+        """Return the recent answers of the peers of *key*, by their sources."""
+        return self.inquiry.answers(key, now)
 
     def is_handed_over(self, key: InstanceKey) -> bool:
         """Return whether the instance *key* has an operator's order."""
@@ -475,7 +486,7 @@ class Election:
             failures=readiness.shortened(", ".join(seat.failures)),
             excluded=tuple(sorted(seat.excluded))[: readiness.MAX_EXCLUDED],
             resources=seat.resources,
-            has_rival=key in self.rivals,
+            has_rival=key in self._rivals,
             failed=readiness.numbers_of_names(seat.failures),
             lacks_orders=is_well and bool(seat.wait) and seat.waiting.lacking == ("orders",),
         )

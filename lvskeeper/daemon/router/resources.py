@@ -152,9 +152,7 @@ class Resources(Component):
             ):
                 return Role.OTHER
             case _:  # during vrrp_startup_delay, only the answers show a master
-                answers = (
-                    last.answer for last in self._election.inquiry.answers(key, now).values()
-                )
+                answers = (last.answer for last in self._election.answers(key, now).values())
                 has_master = any(answer.condition and answer.condition.master for answer in answers)
                 return Role.OTHER if has_master else Role.OPEN
 
@@ -163,7 +161,7 @@ class Resources(Component):
             return {}
         return {
             source: Peer(resources, last.received, condition)
-            for source, last in self._election.inquiry.answers(key, now).items()
+            for source, last in self._election.answers(key, now).items()
             if (resources := last.answer.resources) and (condition := last.answer.condition)
         }
 
@@ -182,7 +180,7 @@ class Resources(Component):
                 self._driver.event(key, ev.Healed(old), now)
             if now - unit.queried_at >= 0.9 * QUESTION_INTERVAL:
                 unit.queried_at = now
-                self._driver.execute(self._election.inquiry.query([key], now), now)
+                self._driver.execute(self._election.follow_peers(key, now), now)
 
     def _go_on(self, unit: _Unit, now: float) -> float:
         """Begin the next command if it is due; return when to look again."""

@@ -221,6 +221,7 @@ TABLE: dict[str, list[Row]] = {
     ],
     "vrrp_resource": [
         ("check", "C", "C"),
+        ("warmup", "90", 90.0),
         ("start_command", '"/bin/x start"', Command(argv=("/bin/x", "start"))),
         ("check_command", '"/bin/x check"', Command(argv=("/bin/x", "check"))),
         ("stop_command", '"/bin/x stop"', Command(argv=("/bin/x", "stop"))),

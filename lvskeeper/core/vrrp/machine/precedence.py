@@ -76,6 +76,8 @@ def _follow_as_backup(state: InstanceState, now: float) -> None:
     elif not defers_to(state, latest):
         if state.plain_deadline != inf:  # its reason to defer has ended
             soonest = max(now, latest.received + ANNOUNCEMENTS_DELAY, state.plain_deadline)
+            if _better_backup(state, latest.address):  # the master steps back for that director
+                soonest = max(soonest, now + resignation_delay(state, latest.address))
             state.deadline, state.plain_deadline = min(state.deadline, soonest), inf
             state.discarded, state.previous_master, state.renewal = latest, latest.address, None
     elif latest is state.discarded and state.plain_deadline == inf and state.cause is Cause.SILENCE:
@@ -117,7 +119,8 @@ def _precedes(other: Condition, own: Condition, standing: Standing) -> Criterion
     """Like :func:`outranks`, but *other* may also have the place of a third that is kept back."""
     rest = (peer for peer in standing.peers if peer.source != other.source)
     ranked = [*ranking([own, other, *rest])]
-    stands_in = ranked.index(other) < ranked.index(own) and other.priority < own.priority
+    passed = ranked[ranked.index(other) : ranked.index(own)]
+    stands_in = any(outranks(other, third) for third in passed)
     return outranks(other, own) or (Criterion.HANDED_OVER if stands_in else None)
 
 

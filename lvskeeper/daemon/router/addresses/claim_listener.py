@@ -176,7 +176,7 @@ class ClaimListener(Component):
     def _note_rivals(self) -> None:
         """Stop announcing while a rival exists, and report the start and end of the contention."""
         rivals = {self._held[place].key: rival for place, rival in self._claims.rivals().items()}
-        self._election.rivals = frozenset(rivals)
+        self._election.set_rivals(rivals)
         for key, runtime in self._instances.runtimes.items():
             if key in rivals:
                 self._announcer.stop(key)

@@ -222,7 +222,7 @@ class HandoverOrders(Component):
             order = self._order_of[key].view(now) if key in self._order_of else None
             master = format_address(other[0]) if other else ""
             down = self._instances.machines[key].master_down
-            last = self._election.inquiry.answers(key, now).get(other[0]) if other else None
+            last = self._election.answers(key, now).get(other[0]) if other else None
             starts = bool(last and last.answer.resources and not last.answer.resources.work)
             own = self._election.resources(key) if other else None
             stops, is_late = (

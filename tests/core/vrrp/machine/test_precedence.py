@@ -285,6 +285,12 @@ def test_a_lowered_director_gives_way_to_a_third_that_stands_in_for_a_handed_ove
     assert takeover(compared(own, away, THIRD), 1, sends(64, HIGH)) == 1 + DOWN
 
 
+def test_a_better_third_director_goes_first_when_the_master_fails():
+    own, failed = replace(WAITS, priority=100), replace(PEER, lowered=10)
+    story = compared(own, PEER, THIRD), 2, sends(50), 4, sends(50), compared(own, failed, THIRD)
+    assert takeover(*story) == 4 + 192 / 256 + 0.05
+
+
 def would_replace(own, holder, directors):
     """Return whether the backup *own* preempts *holder*, which steps back if it loses to *own*."""
     others = [it for it in directors if it not in {own, holder}]
