@@ -81,8 +81,8 @@ class Election:
         self._name: Final = name
         self._router = Router(())
         self.sender: Final = sender
-        self.inquiry: Final = Inquiry(sender, self._answer)
-        self.peers: Final = PeerConditions(self.inquiry, self.resources)
+        self._inquiry: Final = Inquiry(sender, self._answer)
+        self._peers: Final = PeerConditions(self._inquiry, self.resources)
         self.mute: Final[set[InstanceKey]] = set()
         """The instances whose last advert could not be sent to any destination."""
         self._rivals: frozenset[InstanceKey] = frozenset()
@@ -117,7 +117,7 @@ class Election:
 
     def follow_links(self, watch: "links.LinkWatch | None") -> None:
         """Use the evidence of *watch* from now on."""
-        self.peers.watch = watch
+        self._peers.watch = watch
         self._changed = set(self._seats)
 
     def set_problem(self, part: str, problem: str) -> None:
@@ -220,7 +220,7 @@ class Election:
 
     def on_beat(self, now: float) -> "list[out.Effect | links.Effect]":
         """Test the links, and send the heartbeats."""
-        if (watch := self.peers.watch) is None:
+        if (watch := self._peers.watch) is None:
             return []
         mute = self._masters(self.mute)
         effects: list[out.Effect | links.Effect] = [*watch.test(self._router, mute, now)]
@@ -236,7 +236,7 @@ class Election:
         self, adverts: Collection[tuple[InstanceKey, int, Address]], now: float
     ) -> "list[links.Effect]":
         """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
-        watch, keys = self.peers.watch, (key for key, _, _ in adverts)
+        watch, keys = self._peers.watch, (key for key, _, _ in adverts)
         return [*watch.on_sent(adverts, self._masters(keys), self.mute, now)] if watch else []
 
     def _masters(self, keys: Iterable[InstanceKey]) -> set[InstanceKey]:
@@ -245,7 +245,7 @@ class Election:
 
     def on_last_beat(self, now: float) -> "list[links.Effect]":
         """Return the heartbeats of a director whose instances have stopped."""
-        return [*self.peers.watch.report(self._own, now)] if self.peers.watch else []
+        return [*self._peers.watch.report(self._own, now)] if self._peers.watch else []
 
     def on_advert(self, key: InstanceKey, source: Address, priority: int) -> list[out.Effect]:
         """Handle an advert before the instance does; a repeated one only if that cannot send."""
@@ -274,7 +274,7 @@ class Election:
         answered, seat.is_answered = seat.is_answered, False
         if instance.state is not State.BACKUP or instance.installing or instance.deadline() > now:
             return []
-        found = self.peers.watch.postpone(instance, now) if self.peers.watch else None
+        found = self._peers.watch.postpone(instance, now) if self._peers.watch else None
         before, links = seat.waiting.delayed_for(now), Delay(*found) if found else None
         if seat.flapping:
             links = links or seat.waiting.for_first_answer(instance, now)
@@ -299,44 +299,52 @@ class Election:
                 question = msgspec.msgpack.decode(message.content, type=Question)
                 effects = self.review(now)
                 self._changed.add(key)
-                return [*effects, *self.inquiry.on_question(key, message, question, now)]
+                return [*effects, *self._inquiry.on_question(key, message, question, now)]
             answer = readiness.read_answer(message.content)
         except msgspec.DecodeError:
             return []
-        if self.inquiry.on_answer(key, source, answer, now):
+        if self._inquiry.on_answer(key, source, answer, now):
             seat = self._seats[key]
             if not seat.excluded.isdisjoint(answer.excluded):
                 seat.peers.add(source)
-            if self.peers.watch is not None:
-                self.peers.watch.on_peer_answer(key, now)
+            if self._peers.watch is not None:
+                self._peers.watch.on_peer_answer(key, now)
             self._changed |= self._active if answer.services else {key}
         return []
 
     def on_services(self, names: Collection[str], problem: str, now: float) -> list[out.Effect]:
         """Handle what the IPVS process serves, and why it may lose connections."""
-        self.peers.served = Served(names, problem, now)
+        self._peers.served = Served(names, problem, now)
         self._changed |= self._active
         effects, own = self.review(now), Services.of(names, problem)
-        return [*effects, *self.inquiry.answer_fully(self._seats, own)]
+        return [*effects, *self._inquiry.answer_fully(self._seats, own)]
 
     def on_stranger(self, key: InstanceKey, source: Address, now: float) -> list[out.Effect]:
         """Ask whether a master with other addresses has the same excluded ones."""
-        seat, has_answered = self._seats[key], source in self.inquiry.answers(key, now)
+        seat, has_answered = self._seats[key], source in self._inquiry.answers(key, now)
         pause = STRANGER_INTERVAL if has_answered else QUESTION_INTERVAL / 2
         if not seat.excluded or now < seat.stranger_queried + pause:
             return []
         seat.stranger_queried = now
-        return [*self.inquiry.query([key], now)]
+        return [*self._inquiry.query([key], now)]
 
     def follow_peers(self, key: InstanceKey, now: float) -> list[out.Effect]:
         """Ask the peers of *key*; they also send each change in the next seconds."""
-        return [*self.inquiry.query([key], now)]
+        return [*self._inquiry.query([key], now)]
+
+    def query(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
+        """Ask the peers for their conditions, for a command or a stop."""
+        return [*self._inquiry.query(keys, now, old_too=keys)]
+
+    def query_services(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
+        """Ask the peers and this director what they serve, for a command."""
+        return [*self._inquiry.query_services(keys, now)]
 
     # -- what others ask
 
-    def answers(self, key: InstanceKey, now: float) -> dict[Address, Answered]:
-        """Return the recent answers of the peers of *key*, by their sources."""
-        return self.inquiry.answers(key, now)
+    def answers(self, key: InstanceKey, now: float, since: float = -inf) -> dict[Address, Answered]:
+        """Return the recent answers of the peers of *key* after *since*, by their sources."""
+        return self._inquiry.answers(key, now, since)
 
     def is_handed_over(self, key: InstanceKey) -> bool:
         """Return whether the instance *key* has an operator's order."""
@@ -348,7 +356,7 @@ class Election:
 
     def greatest_loss(self, keys: Iterable[InstanceKey], now: float) -> int | None:
         """Return the most priority that a peer of *keys* has lost; ``None`` without answers."""
-        answers = (found for key in keys for found in self.inquiry.answers(key, now).values())
+        answers = (found for key in keys for found in self._inquiry.answers(key, now).values())
         return max((found.condition.lowered for found in answers), default=None)
 
     def known_peers(self, key: InstanceKey) -> Collection[Address]:
@@ -357,7 +365,7 @@ class Election:
 
     def defends(self, key: InstanceKey) -> bool:
         """Return False if another machine may be right to claim the addresses of *key*."""
-        evidence = self.peers.watch.evidence.get(key) if self.peers.watch else None
+        evidence = self._peers.watch.evidence.get(key) if self._peers.watch else None
         has_copies = bool(evidence and evidence.copies(mute=True))
         return key not in self.mute or has_copies or self._seats[key].stays
 
@@ -375,15 +383,19 @@ class Election:
         criterion = Criterion.HANDED_OVER if seat.handover else Criterion.PROOF
         return seat.wait or f"it {criterion.value}"
 
-    def has_successor(self, key: InstanceKey, since: float, now: float) -> bool:
-        """Return whether a peer could take *key* over; a sync group moves only as a whole."""
-        members = self._router.unit(key)
-        return all(self.peers.has_successor(member.key, since, now) for member in members)
+    def successors(self, keys: list[InstanceKey], since: float, now: float) -> list[InstanceKey]:
+        """Return the *keys* that a peer could take over; a sync group moves only as a whole."""
+        ready = {key for key in keys if self._peers.has_successor(key, since, now)}
+        return [key for key in keys if all(other.key in ready for other in self._router.unit(key))]
+
+    def have_services(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
+        """Return whether this director and the peers of *keys* have said what they serve."""
+        return self._peers.have_services(keys, since, now)
 
     def doubt(self, key: InstanceKey, since: float, now: float) -> Doubt | None:
         """Return what speaks against a handover of *key*; call :meth:`review` first."""
         health, instance = Health.of(self._router.unit(key)), self._router.instances[key]
-        return self.peers.doubt(instance, self._own[key], health, since, now)
+        return self._peers.doubt(instance, self._own[key], health, since, now)
 
     # -- conditions
 
@@ -401,12 +413,12 @@ class Election:
 
     def _review_unit(self, members: tuple[Instance, ...], now: float) -> Iterator[out.Effect]:
         health, first = Health.of(members), members[0]
-        evidence = self.peers.watch.evidence.get(first.key) if self.peers.watch else None
+        evidence = self._peers.watch.evidence.get(first.key) if self._peers.watch else None
         reach, proof, lost, link_wait = evidence.findings if evidence else _NO_FINDINGS
         seats = [self._seats[member.key] for member in members]
         waits = [seat.waiting.reason(self._facts, now) or seat.problem for seat in seats]
         flaps = [seat.flapping for seat in seats if seat.flapping]
-        if all(self.peers.has_master(member.key, now) for member in members):
+        if all(self._peers.has_master(member.key, now) for member in members):
             waits += flaps
         wait = next(filter(None, waits), link_wait)
         order, fallen = seats[0].handover, seats[0].fall.of(first, now)
@@ -433,14 +445,14 @@ class Election:
             seat.basis = member.tracking, member.source
             if (own, seat.failures, seat.published) != before:
                 self._is_published = False
-                yield from self.inquiry.on_change(key, now)
+                yield from self._inquiry.on_change(key, now)
             is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
-            is_low |= bool(own.lowered and self.inquiry.askers(key, now))  # see order.ranking()
+            is_low |= bool(own.lowered and self._inquiry.askers(key, now))  # see order.ranking()
             asks = own.able and (is_low or (bool(wait or flaps) and not own.master))
             _set_membership(self._active, key, is_member=asks)
             standing = None
             if asks or evidence is not None:
-                peers = self.peers.compared(member, own, seat.handover, now)
+                peers = self._peers.compared(member, own, seat.handover, now)
                 may_resign = seat.handover is not None and seat.handover.may_resign(peers)
                 standing = Standing(own, peers, lost if member is first else "", may_resign)
             if standing != member.standing:
@@ -459,16 +471,16 @@ class Election:
 
     def _poll(self, keys: Collection[InstanceKey], now: float) -> Iterator[out.Effect]:
         kept = {key for key in keys if self._own[key].is_kept_back}
-        yield from self.inquiry.query(sorted(keys), now, old_too=kept)
+        yield from self._inquiry.query(sorted(keys), now, old_too=kept)
         returning = [
             key
             for key in sorted(kept)
             if (own := self._own[key]).handed_over and own.master and not own.leaving
-            if any(not last.answer.problem for last in self.inquiry.answers(key, now).values())
+            if any(not last.answer.problem for last in self._inquiry.answers(key, now).values())
         ]
         if returning and now - self._services_queried >= 0.9 * SERVICES_INTERVAL:
             self._services_queried = now
-            yield from self.inquiry.query_services(returning, now)
+            yield from self._inquiry.query_services(returning, now)
 
     def _answer(self, key: InstanceKey) -> Answer:
         instance, seat, own = self._router.instances[key], self._seats[key], self._own[key]

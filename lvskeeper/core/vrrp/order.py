@@ -59,7 +59,7 @@ class Condition(Struct, frozen=True, array_like=True):
     waits: bool = False
     """Whether it has a reason not to replace a master that works."""
     handed_over: bool = False
-    # No director publishes the rest. The one that compares adds what only it knows.
+    # The rest is always sent as false. The director that compares adds what only it knows.
     advertises: bool = False
     """Whether its adverts show that it is master, whatever it has published before."""
     has_fallen: bool = False
@@ -69,7 +69,7 @@ class Condition(Struct, frozen=True, array_like=True):
     is_excused: bool = False
     """Whether the operator has accepted its loss by ``handover --force``."""
     has_new_failure: bool = False
-    """Whether it has a failure that the director that hands over has not shared at the order."""
+    """Whether it has a failure that the two did not share when the handover began."""
 
     @property
     def rank(self) -> tuple[int, ...]:

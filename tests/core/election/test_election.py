@@ -143,3 +143,8 @@ def test_a_director_that_has_lost_priority_asks_only_while_a_peer_asks():
     assert not elected().track(WEIGHTED).sent(Question)
     assert not elected().receive(Question(7)).sent(Question)
     assert Elector().track(WEIGHTED).receive(Question(7)).sent(Question)
+
+
+def test_the_fall_of_a_master_ends_although_no_peer_asks():
+    lb = elected().track(WEIGHTED).run(10)
+    assert lb.receive(Question(7)).sent(Answer)[0].condition.lowered == 20

@@ -53,9 +53,9 @@ def test_only_a_new_peer_that_is_well_ends_the_old_frames(fields, has_old):
 @pytest.mark.parametrize(("fields", "is_old"), [({}, False), ({"condition": None}, True)])
 def test_a_peer_is_asked_once_for_its_services_in_its_own_frame(fields, is_old):
     lb = Elector((KEY, SECOND))
-    assert not [*lb.election.inquiry.query_services([KEY], lb.now)]
+    assert not [*lb.election.query_services([KEY], lb.now)]
     lb.answer(**fields).answer(SECOND, **fields)
-    need, sent = lb.election.inquiry.query_services([KEY, SECOND], lb.now)
+    need, sent = lb.election.query_services([KEY, SECOND], lb.now)
     assert (need, sent.message.unsummed) == (NeedServices(), is_old)
 
 
@@ -83,7 +83,7 @@ def test_only_an_answer_to_a_recent_question_counts(delay, counts):
     serial = lb.serial()
     lb.run(1).serial()
     lb.run(delay - 1).answer(serial=serial, excluded=numbers_of([LOW]))
-    assert bool(lb.election.inquiry.answers(KEY, lb.now)) is counts
+    assert bool(lb.election.answers(KEY, lb.now)) is counts
     assert bool(lb.election.known_peers(KEY)) is counts
 
 
@@ -96,7 +96,7 @@ def test_too_many_peers_do_not_displace_the_first_ones():
     lb = Elector().answer()
     for number in range(20):
         lb.answer(source=bytes([10, 0, 0, number]))
-    answers = lb.answer(lowered=5).election.inquiry.answers(KEY, lb.now)
+    answers = lb.answer(lowered=5).election.answers(KEY, lb.now)
     assert (len(answers), answers[HIGH].condition.lowered) == (16, 5)
 
 

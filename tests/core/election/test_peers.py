@@ -75,8 +75,8 @@ def test_a_peer_that_names_its_resources_needs_all_of_this_director(own, other, 
 
 def test_the_command_waits_for_new_lists_of_services_from_both_directors():
     lb = elected().serve().run(1).answer(services=NONE)
-    assert not lb.election.peers.have_services([KEY], lb.now, lb.now)
-    assert lb.serve().answer().election.peers.have_services([KEY], lb.now, lb.now)
+    assert not lb.election.have_services([KEY], lb.now, lb.now)
+    assert lb.serve().answer().election.have_services([KEY], lb.now, lb.now)
 
 
 def test_a_handed_over_master_hands_back_only_to_a_peer_with_its_services():
@@ -113,5 +113,6 @@ def test_a_handed_over_backup_lets_another_backup_go_first_without_a_test():
 
 def test_a_sync_group_has_a_successor_only_as_a_whole():
     lb = elected(KEY, SECOND, grouped=True).answer().answer(SECOND, able=False)
-    assert not lb.election.has_successor(KEY, START, lb.now)
-    assert lb.answer(SECOND).election.has_successor(KEY, START, lb.now)
+    assert not lb.election.successors([KEY, SECOND], START, lb.now)
+    assert lb.answer(SECOND).election.successors([KEY, SECOND], START, lb.now) == [KEY, SECOND]
+    assert not lb.election.successors([KEY], START, lb.now), "the other has a script for its stop"

@@ -168,7 +168,7 @@ class ReconcilingDaemon(Daemon):
     @property
     def watch(self):
         election = self._shared.election
-        return election.peers.watch if hasattr(election, "peers") else election._watch
+        return election._watch if hasattr(election, "_watch") else election._peers.watch
 
     def _reload(self):
         self._reconciler.apply(self.spec)

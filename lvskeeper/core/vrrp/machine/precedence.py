@@ -35,9 +35,7 @@ def on_compared(state: InstanceState, event: ev.Compared, _now: float) -> None:
 def follow(state: InstanceState, now: float) -> None:
     """Bring the instance in line with the order; call it after each event."""
     standing, wanted, criterion = state.standing, None, None
-    if standing is not None and (able := [peer for peer in standing.peers if peer.able]):
-        own = _own(state, standing)
-        best = next(peer for peer in ranking([own, *able]) if peer is not own)
+    if standing and (best := successor([(own := _own(state, standing)), *standing.peers])):
         criterion = _precedes(best, own, standing)
         wanted = _reason_to_step_back(state, standing, best, criterion)
     state.outranked_since = min(state.outranked_since, now) if criterion else inf
@@ -117,11 +115,13 @@ def defers_to(state: InstanceState, master: Claim) -> bool:
 
 def _precedes(other: Condition, own: Condition, standing: Standing) -> Criterion | None:
     """Like :func:`outranks`, but *other* may also have the place of a third that is kept back."""
+    criterion = outranks(other, own)
+    if criterion or len(standing.peers) < 2:  # this runs for each advert
+        return criterion
     rest = (peer for peer in standing.peers if peer.source != other.source)
     ranked = [*ranking([own, other, *rest])]
     passed = ranked[ranked.index(other) : ranked.index(own)]
-    stands_in = any(outranks(other, third) for third in passed)
-    return outranks(other, own) or (Criterion.HANDED_OVER if stands_in else None)
+    return Criterion.HANDED_OVER if any(outranks(other, third) for third in passed) else None
 
 
 def ignores(state: InstanceState, master: Claim) -> bool:

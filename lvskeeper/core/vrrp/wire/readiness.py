@@ -19,6 +19,7 @@ MAX_LISTED: Final = 120
 """Virtual servers that an answer lists. Of more, it has only their number and a checksum."""
 MAX_EXCLUDED: Final = 8
 MAX_NAMES: Final = 6
+"""Resources or failures that an answer lists one by one."""
 MAX_TEXT: Final = 240
 """Bytes of a text in an answer."""
 MAX_NAMED: Final = 3

@@ -77,8 +77,7 @@ class PeerQuestions(Component):
         specs = (runtime.config.spec for runtime in self._instances.masters())
         if masters := [spec.key for spec in specs if State.INIT not in spec.scripted]:
             since = await self._query(masters, STOP_ANSWER_TIMEOUT)
-            present, now = self._present(masters), self._loop.time()
-            ready = [key for key in present if self._election.has_successor(key, since, now)]
+            ready = self._election.successors(self._present(masters), since, self._loop.time())
             await self._driver.resign_early(filter(self._instances.is_master, ready))
 
     @override
@@ -103,12 +102,13 @@ class PeerQuestions(Component):
         since, election = await self._query(keys, QUESTION_INTERVAL), self._election
 
         def query(now: float) -> None:
-            self._driver.execute(election.inquiry.query_services(self._present(keys), now), now)
+            self._driver.execute(election.query_services(self._present(keys), now), now)
 
         def is_done(now: float) -> bool:
-            return election.peers.have_services(self._present(keys), since, now)
+            return election.have_services(self._present(keys), since, now)
 
-        if any(election.peers.has_successor(key, since, self._loop.time()) for key in keys):
+        answers = (election.answers(key, self._loop.time(), since).values() for key in keys)
+        if any(last.condition.able for found in answers for last in found):
             await self._repeat(query, is_done, SERVICES_TIMEOUT - QUESTION_INTERVAL)
         with self._driver.turn() as now:
             self._driver.execute(election.review(now), now)
@@ -116,13 +116,13 @@ class PeerQuestions(Component):
 
     async def _query(self, keys: Collection[InstanceKey], seconds: float) -> float:
         """Ask for the conditions of *keys*, and wait for the answers; return when that began."""
-        since, inquiry = self._loop.time(), self._election.inquiry
+        since, election = self._loop.time(), self._election
 
         def missing(now: float) -> list[InstanceKey]:
-            return [key for key in self._present(keys) if not inquiry.answers(key, now, since)]
+            return [key for key in self._present(keys) if not election.answers(key, now, since)]
 
         def query(now: float) -> None:
-            self._driver.execute(inquiry.query(missing(now), now, old_too=keys), now)
+            self._driver.execute(election.query(missing(now), now), now)
 
         if keys and await self._repeat(query, lambda now: not missing(now), seconds):
             await asyncio.sleep(MORE_ANSWERS_DELAY)

@@ -232,10 +232,8 @@ def test_a_backup_that_waits_replaces_a_failed_master_if_no_third_director_does(
 
 
 def test_an_old_answer_of_the_master_does_not_count_as_a_third_director():
-    own, old = Condition(priority=100, lowered=10), replace(PEER, leaving=True, waits=True)
-    assert (
-        takeover(compared(own, old, replace(THIRD, priority=150, waits=True)), 1, sends(50)) == DOWN
-    )
+    own, old = Condition(priority=100, lowered=10), replace(PEER, priority=150, waits=True)
+    assert takeover(compared(own, old, replace(THIRD, able=False)), 1, sends(50)) == DOWN
 
 
 def test_an_answer_after_a_stall_does_not_hide_that_adverts_may_have_been_lost():
