@@ -517,3 +517,15 @@ def test_beside_the_last_release_the_role_rests_on_the_last_caller(versions, res
         assert [name for _, name in site.takeovers(began)] == [backup.name, master.name]
 
     story(test, resources, versions=versions, priorities=priorities)
+
+
+def test_a_warm_up_logs_nothing_until_the_service_works():
+    async def test(site, _, backup):
+        backup.commands["check"] = FAILS
+        backup.events.clear()
+        for expected in ([], ["resource_started"]):
+            await site.run(30, "power_off@a")
+            assert [it.NAME for it in backup.events if "resource" in it.NAME] == expected
+            backup.commands.clear()
+
+    story(test, SERVICE[:1])

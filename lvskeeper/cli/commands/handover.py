@@ -131,7 +131,7 @@ def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView
     if returned:
         print(
             f"the peer has not started the resources of {in_words(returned)}, so this director is "
-            "master again; `lvskeeper status` on the peer shows why. The peer tries again in "
+            "master again; `lvskeeper status` on the peer shows why. It may try again after "
             "15 minutes, unless you run `lvskeeper handover --cancel`",
             file=sys.stderr,
         )

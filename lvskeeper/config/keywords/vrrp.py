@@ -865,7 +865,7 @@ _GROUP: Final = (
 
 _RESOURCE: Final = (
     define.command("start_command", "A master runs it until it succeeds; required."),
-    define.command("check_command", "A master runs it regularly, and restarts if it fails."),
+    define.command("check_command", "A master runs it regularly; a failure restarts the resource."),
     define.value("check", "NAME", "A `vrrp_check` in place of `check_command`.", readers.name),
     define.command("stop_command", "A director that is not master runs it until it succeeds."),
     define.value(

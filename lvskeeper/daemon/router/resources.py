@@ -129,6 +129,9 @@ class Resources(Component):
                     lowered=health.lowered,
                 )
             unit.chain.follow(role, self._peers(key, now), now)
+            for found in unit.chain.resources:
+                if found.phase is Phase.STOPPED and not _gave_way(found, unit.chain):
+                    self._failures.pop(found, None)
             if key in self._instances.machines and not self._is_closed:
                 self._inform_election(key, unit)
             due = min(due, self._go_on(unit, now), now + QUESTION_INTERVAL)
@@ -221,8 +224,7 @@ class Resources(Component):
         unit.blocked_until = now + FIRST_PAUSE if result.host else -inf
         unit.chain.on_end(step, now, ok=None if is_lost else ok)
         if ok and not is_lost:
-            is_culprit = unit.chain.mark is not Mark.NONE and unit.chain.culprit == name
-            if found.phase is not Phase.STARTING and not (found.failures or is_culprit):
+            if found.phase is Phase.STARTED and not found.failures:
                 self._failures.pop(found, None)
             self._report_success(step, before, outcome)
         elif not (is_lost or is_expected):
@@ -270,11 +272,10 @@ class Resources(Component):
         )
 
     def _view(self, found: Resource, chain: Chain, now: float) -> ResourceView:
-        gave_way = chain.mark is not Mark.NONE and chain.culprit == found.spec.name
-        is_over = found.phase is Phase.STOPPED and not gave_way
-        action, outcome = (None, None) if is_over else self._failures.get(found, (None, None))
+        action, outcome = self._failures.get(found, (None, None))
         is_probe = action is Action.CHECK and self._configs[found].vrrp_check is not None
         keyword = action and action.value + "_command" * (not is_probe)
+        is_unchecked = found.phase is Phase.STARTING and action is Action.CHECK
         return ResourceView(
             found.spec.name,
             found.phase.value,
@@ -283,8 +284,8 @@ class Resources(Component):
             f"{keyword}: {how_it_failed(outcome)}" if outcome else "",
             outcome.output.strip() if outcome else "",
             waits_for_peer=found.phase is Phase.STARTING and chain.waits_until() > now,
-            is_overdue=found.phase is Phase.STARTING and now - found.since > found.spec.interval,
-            gave_way=gave_way,
+            is_overdue=is_unchecked and now - found.since > found.spec.interval,
+            gave_way=_gave_way(found, chain),
         )
 
     @override
@@ -321,3 +322,7 @@ class Resources(Component):
                 while self._running:
                     self._changed.clear()
                     await self._changed.wait()
+
+
+def _gave_way(found: Resource, chain: Chain) -> bool:
+    return chain.mark is not Mark.NONE and chain.culprit == found.spec.name

@@ -44,7 +44,7 @@ _TABLE_REQUESTS: Final = {
     for size, family in _FAMILIES.items()
 }
 _REPLY_SIZE: Final = 8192
-"""The first part of a dump is no longer (``NLMSG_GOODSIZE``)."""
+"""Bytes. The limit of the first part of a dump (``NLMSG_GOODSIZE``)."""
 _ENTRY: Final = Struct("=B3xiHBx")
 """``struct ndmsg``: family, device, state, flags."""
 _STATISTICS, _DESTINATION, _DEVICE, _PROTOCOL = 7, 1, 8, 12

@@ -48,8 +48,8 @@ _NO_REPLIES: Final = (
 )
 _RETRIES: Final = "Remove the cause; lvskeeper tries again by itself."
 _TRY_AGAIN: Final = (
-    "Read `lvskeeper events -e resource_failed`, and repair the cause. This director tries again "
-    "by itself, in 15 minutes or more if the master works. `lvskeeper restart` here ends that wait."
+    "Read `lvskeeper events -e resource_failed`, and repair the cause. This problem expires; "
+    "`lvskeeper restart` here ends it now. Either may bring the clients back to this director."
 )
 _NO_REACTION: Final = "The kernel keeps forwarding, but this process reacts to no failure."
 _OTHERS: Final = "New clients go to the other real servers, if any are up."

@@ -297,12 +297,12 @@ def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
             f"resource '{resource.name}' of instance {instance.name}",
             resource.for_seconds,
         )
-        if resource.state == Phase.STARTING.value and resource.failures:
+        if resource.is_overdue:
+            kind, text = Kind.RESOURCE_FAILS, f"{who} is still starting, and has passed no check"
+        elif resource.state == Phase.STARTING.value and resource.failures:
             kind, text = Kind.RESOURCE_FAILS, f"{who} does not start"
         elif resource.state == Phase.STARTED.value and resource.failures:
-            kind, text = Kind.RESOURCE_FAILS, f"{who} has passed no check since it failed"
-        elif resource.is_overdue and resource.failure:
-            kind, text = Kind.RESOURCE_FAILS, f"{who} is still starting, and has passed no check"
+            kind, text = Kind.RESOURCE_FAILS, f"{who} has failed soon after its previous start"
         elif resource.state == Phase.STOPPING.value and resource.failures:
             kind, text = Kind.RESOURCE_STAYS, f"{who} does not stop"
         elif resource.gave_way:

@@ -65,7 +65,7 @@ class ResourceView(Struct, frozen=True):
     gave_way: bool = False
     """Whether its start has failed so often that other directors are preferred."""
     is_overdue: bool = False
-    """Whether it has been starting for longer than its interval."""
+    """Whether it has been starting for longer than its interval, and its checks fail."""
 
 
 @final

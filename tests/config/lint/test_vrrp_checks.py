@@ -50,3 +50,11 @@ def test_a_mistake_is_named(edits, words):
     for old, new in edits.items():
         text = text.replace(old, new)
     assert words in " ".join(f"{it.message} {it.hint}" for it in loaded(text).diagnostics)
+
+
+@pytest.mark.parametrize(
+    ("line", "resumes"), [("", True), ("verify", False), ("certificate /a", False)]
+)
+def test_only_a_check_that_tests_no_certificate_resumes_sessions(line, resumes):
+    (check,) = compile_router(loaded(API.replace(PORT, f"{PORT}\n{line}")).config).checks
+    assert check.probes[0].tls.resumes is resumes
