@@ -63,7 +63,7 @@ class _Seat:
         """Whether a machine has answered the last :class:`~.effects.ProbeAddress`."""
         self.fall: Final = Fall()
         self.resources: Resources | None = None
-        self.published: Resources | None = None
+        self.published: tuple[Condition, tuple[str, ...], Resources | None] | None = None
         self.problem = self.flapping = ""
         """Why this instance alone should not replace a master that works."""
         self.other_master: Final = OtherMaster()
@@ -194,8 +194,7 @@ class Election:
         """Let the masters among *keys*, which have just got an order, give up their role."""
         for key in keys:
             if (old := self._seats[key].handover) is not None:
-                is_master = self._router.instances[key].state is State.MASTER
-                self._seats[key].handover = Handover(old.terms, leaving=is_master)
+                self._seats[key].handover = Handover(old.terms, leaving=key in self._masters([key]))
                 self._changed.add(key)
 
     def stop(self, keys: Iterable[InstanceKey]) -> None:
@@ -328,13 +327,9 @@ class Election:
         seat.stranger_queried = now
         return [*self._inquiry.query([key], now)]
 
-    def follow_peers(self, key: InstanceKey, now: float) -> list[out.Effect]:
-        """Ask the peers of *key*; they also send each change in the next seconds."""
-        return [*self._inquiry.query([key], now)]
-
-    def query(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
-        """Ask the peers for their conditions, for a command or a stop."""
-        return [*self._inquiry.query(keys, now, old_too=keys)]
+    def query(self, keys: list[InstanceKey], now: float, *, old_too: bool) -> list[out.Effect]:
+        """Ask the peers, with *old_too* also older versions; they send the next changes too."""
+        return [*self._inquiry.query(keys, now, old_too=keys if old_too else ())]
 
     def query_services(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
         """Ask the peers and this director what they serve, for a command."""
@@ -385,7 +380,8 @@ class Election:
 
     def successors(self, keys: list[InstanceKey], since: float, now: float) -> list[InstanceKey]:
         """Return the *keys* that a peer could take over; a sync group moves only as a whole."""
-        ready = {key for key in keys if self._peers.has_successor(key, since, now)}
+        answers = ((key, last) for key in keys for last in self.answers(key, now, since).values())
+        ready = {key for key, last in answers if last.condition.able}
         return [key for key in keys if all(other.key in ready for other in self._router.unit(key))]
 
     def have_services(self, keys: Iterable[InstanceKey], since: float, now: float) -> bool:
@@ -440,11 +436,10 @@ class Election:
                 handed_over=order is not None,
             )
             yield from self._report_wait(member, wait, now)
-            before = self._own.get(key), seat.failures, seat.published
-            self._own[key], seat.failures, seat.published = own, health.failures, seat.resources
+            self._own[key], seat.failures = own, health.failures
             seat.basis = member.tracking, member.source
-            if (own, seat.failures, seat.published) != before:
-                self._is_published = False
+            if (present := (own, seat.failures, seat.resources)) != seat.published:
+                seat.published, self._is_published = present, False
                 yield from self._inquiry.on_change(key, now)
             is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
             is_low |= bool(own.lowered and self._inquiry.askers(key, now))  # see order.ranking()

@@ -109,10 +109,6 @@ class PeerConditions:
         problem = answer.problem or problem or _why_not(best, answer, own)
         return Doubt(key, answer.name, problem, services, best.lowered, answer.lacks_orders)
 
-    def has_successor(self, key: InstanceKey, since: float, now: float) -> bool:
-        """Return whether a peer could take *key* over, by its answer after *since*."""
-        return any(last.condition.able for last in self._inquiry.answers(key, now, since).values())
-
     def has_master(self, key: InstanceKey, now: float) -> bool:
         """Return whether a peer answers that it is the master of *key*, and gets the clients."""
         answers = self._inquiry.answers(key, now).values()

@@ -8,8 +8,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from math import inf
 from typing import Final, NamedTuple, TypeAlias, final
 
-from msgspec import Struct, field
-
 from lvskeeper.core.election.effects import SendMessage
 from lvskeeper.core.health.comparison import Comparison, Decision
 from lvskeeper.core.health.evidence import Evidence
@@ -52,25 +50,15 @@ Effect: TypeAlias = Decided | CheckEarly | SendMessage
 
 
 @final
-class _Tracker(Struct):
-    """The tracked virtual servers of one instance."""
-
-    tracks: tuple[TrackId, ...] = ()
-    comparison: Comparison = field(default_factory=Comparison)
-    decisions: dict[str, Decision] = field(default_factory=dict)
-
-    def status(self, track: TrackId) -> Status:
-        return FAILED if self.decisions.get(track.name) is Decision.PEER_BETTER else HEALTHY
-
-
-@final
 class ServiceReports:
     """Gives the tracked virtual servers their statuses; *sender* marks the own reports."""
 
     def __init__(self, sender: bytes) -> None:
         self._sender: Final = sender
-        self._trackers: dict[InstanceKey, _Tracker] = {}
-        self._tracker_of: dict[TrackId, _Tracker] = {}
+        self.decisions: dict[TrackId, Decision | None] = {}
+        """Why each tracked virtual server does or does not count against its instance."""
+        self._tracks: dict[InstanceKey, tuple[TrackId, ...]] = {}
+        self._comparisons: dict[InstanceKey, Comparison] = {}
         self._own: dict[str, Evidence] = {}
         self._requested_at = -inf
         self._awaited = False
@@ -78,22 +66,15 @@ class ServiceReports:
 
     def track(self, specs: Iterable[InstanceSpec]) -> None:
         """Track the virtual servers of *specs* from now on."""
-        before, self._trackers, self._tracker_of = self._trackers, {}, {}
-        for spec in specs:
-            if tracks := spec.services:
-                tracker = self._trackers[spec.key] = before.get(spec.key, _Tracker())
-                tracker.tracks = tracks
-                self._tracker_of |= dict.fromkeys(tracks, tracker)
+        self._tracks = {spec.key: spec.services for spec in specs if spec.services}
+        self._comparisons = {key: self._comparisons.get(key, Comparison()) for key in self._tracks}
+        tracks = (track for found in self._tracks.values() for track in found)
+        self.decisions = {track: self.decisions.get(track) for track in tracks}
 
     @property
     def statuses(self) -> dict[TrackId, Status]:
         """The status of each tracked virtual server."""
-        return {track: tracker.status(track) for track, tracker in self._tracker_of.items()}
-
-    def decision(self, track: TrackId) -> Decision | None:
-        """Return why a tracked virtual server does or does not count against its instance."""
-        tracker = self._tracker_of.get(track)
-        return tracker.decisions.get(track.name) if tracker else None
+        return {track: _status(decision) for track, decision in self.decisions.items()}
 
     def on_states(self, states: Mapping[str, Evidence]) -> bool:
         """Note what the IPVS process can serve; return whether the peers need a report now."""
@@ -107,27 +88,28 @@ class ServiceReports:
 
     def on_report(self, key: InstanceKey, report: wire.ServiceReport, now: float) -> bool:
         """Note the *report* of a peer; return whether it concerns a tracked virtual server."""
-        if (tracker := self._trackers.get(key)) is None or report.sender == self._sender:
+        if key not in self._tracks or report.sender == self._sender:
             return False
-        names = {wire.number_of(track.name): track.name for track in tracker.tracks}
+        names = {wire.number_of(track.name): track.name for track in self._tracks[key]}
         entries = (entry for entry in report.entries if entry.number in names)
         services = {names[entry.number]: _evidence(entry, now) for entry in entries}
-        tracker.comparison.on_report(report.sender, services, now)
+        self._comparisons[key].on_report(report.sender, services, now)
         return True
 
     def decide(self, router: Router, now: float) -> list[Effect]:
         """Compare this director with its peers."""
         effects: list[Effect] = []
         to_check: set[str] = set()
-        for key, tracker in self._trackers.items():
-            own, before = self._own_of(tracker), tracker.decisions
+        for key, tracks in self._tracks.items():
+            own, comparison = self._own_of(tracks), self._comparisons[key]
             master = key in router.instances and router.instances[key].state is State.MASTER
-            tracker.decisions = tracker.comparison.decide(own, now, master=master)
-            to_check |= tracker.comparison.to_check(own)
-            for track in tracker.tracks:
-                if (new := tracker.decisions.get(track.name)) is not before.get(track.name):
-                    is_news = new not in {None, before.get(track.name, Decision.SERVED)}
-                    effects.append(Decided(track, new, tracker.status(track), is_news))
+            decisions = comparison.decide(own, now, master=master)
+            to_check |= comparison.to_check(own)
+            for track in tracks:
+                if (new := decisions.get(track.name)) is not (old := self.decisions[track]):
+                    self.decisions[track] = new
+                    is_news = new not in {None, old or Decision.SERVED}
+                    effects.append(Decided(track, new, _status(new), is_news))
         self._awaited = bool(to_check)
         if to_check and now - self._requested_at >= MIN_CHECK_INTERVAL:
             self._requested_at = now
@@ -136,21 +118,24 @@ class ServiceReports:
 
     def reports(self, router: Router, now: float) -> Iterator[SendMessage]:
         """Yield the reports; send them every second."""
-        for key, tracker in self._trackers.items():
-            own = self._own_of(tracker) if _may_take_over(router, key) else {}
+        for key, tracks in self._tracks.items():
+            own = self._own_of(tracks) if _may_take_over(router, key) else {}
             yield self._report(key, (_entry(name, found, now) for name, found in own.items()))
 
     def leave(self) -> list[SendMessage]:
         """Return the reports of a director that will no longer take over."""
-        trackers, self._trackers = self._trackers, {}
-        return [self._report(key, ()) for key in trackers]
+        tracked, self._tracks = self._tracks, {}
+        return [self._report(key, ()) for key in tracked]
 
     def _report(self, key: InstanceKey, entries: Iterable[wire.Entry]) -> SendMessage:
         return SendMessage(key, wire.message_of(wire.ServiceReport(self._sender, tuple(entries))))
 
-    def _own_of(self, tracker: _Tracker) -> dict[str, Evidence]:
-        names = (track.name for track in tracker.tracks)
-        return {name: self._own[name] for name in names if name in self._own}
+    def _own_of(self, tracks: Iterable[TrackId]) -> dict[str, Evidence]:
+        return {track.name: self._own[track.name] for track in tracks if track.name in self._own}
+
+
+def _status(decision: Decision | None) -> Status:
+    return FAILED if decision is Decision.PEER_BETTER else HEALTHY
 
 
 def _may_take_over(router: Router, key: InstanceKey) -> bool:

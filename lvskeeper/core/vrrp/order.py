@@ -114,9 +114,7 @@ class Criterion(Enum):
 
 
 OF_LINKS: Final = frozenset({Criterion.GATEWAY, Criterion.LINKS})
-PREFERENCES: Final = frozenset({
-    Criterion.PROOF, Criterion.LEAVING, Criterion.WAITS, Criterion.HANDED_OVER, Criterion.SETTLED,
-})  # fmt: skip
+PREFERENCES: Final = frozenset(Criterion) - {Criterion.ABLE, *OF_LINKS, Criterion.IMPAIRED}
 """The criteria that are no known failure. They never favour a director that has one."""
 
 

@@ -183,7 +183,7 @@ class Resources(Component):
                 self._driver.event(key, ev.Healed(old), now)
             if now - unit.queried_at >= 0.9 * QUESTION_INTERVAL:
                 unit.queried_at = now
-                self._driver.execute(self._election.follow_peers(key, now), now)
+                self._driver.execute(self._election.query([key], now, old_too=False), now)
 
     def _go_on(self, unit: _Unit, now: float) -> float:
         """Begin the next command if it is due; return when to look again."""

@@ -148,3 +148,11 @@ def test_a_director_that_has_lost_priority_asks_only_while_a_peer_asks():
 def test_the_fall_of_a_master_ends_although_no_peer_asks():
     lb = elected().track(WEIGHTED).run(10)
     assert lb.receive(Question(7)).sent(Answer)[0].condition.lowered == 20
+
+
+@pytest.mark.parametrize(("old_too", "frames"), [(True, [False, True]), (False, [False])])
+def test_only_a_command_repeats_its_question_for_older_versions(old_too, frames):
+    lb = elected()
+    lb.election.query([KEY], lb.now, old_too=old_too)
+    again = lb.election.query([KEY], lb.now, old_too=old_too)
+    assert [sent.message.unsummed for sent in again] == frames

@@ -59,9 +59,9 @@ def test_a_reload_keeps_the_decision_while_the_virtual_server_is_tracked():
     services.on_report(KEY, report(), NOW)
     services.decide(router, NOW)
     services.track([TRACKING])
-    assert (services.statuses, services.decision(WEB)) == ({WEB: FAILED}, Decision.PEER_BETTER)
+    assert (services.statuses, services.decisions.get(WEB)) == ({WEB: FAILED}, Decision.PEER_BETTER)
     services.track([spec()])
-    assert (services.statuses, services.decision(WEB)) == ({}, None)
+    assert (services.statuses, services.decisions.get(WEB)) == ({}, None)
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_a_peer_counts_only_with_a_check_of_that_server_after_the_failure_here(t
     services, router = director(LOST)
     services.on_report(KEY, theirs, NOW)
     services.decide(router, NOW)
-    assert services.decision(WEB) is decision
+    assert services.decisions.get(WEB) is decision
 
 
 def test_it_ignores_its_own_echo_and_reports_for_an_instance_that_tracks_nothing():

@@ -123,7 +123,7 @@ class Elector:
 
     def serial(self):
         """Return the number of a new question."""
-        (sent,) = self.election.follow_peers(KEY._replace(vrid=255), self.now)
+        (sent,) = self.election.query([KEY._replace(vrid=255)], self.now, old_too=False)
         return msgpack.decode(sent.message.content, type=Question).serial
 
     def answer(self, key=KEY, source=HIGH, **fields):

@@ -40,7 +40,7 @@ class ServiceTracking(Component):
 
     @override
     def describe_track(self, track: TrackId, view: TrackView) -> TrackView:
-        decision = self._reports.decision(track)
+        decision = self._reports.decisions.get(track)
         return view if decision is None else replace(view, decision=decision.value)
 
     @override
