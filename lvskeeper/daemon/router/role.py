@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import gc
 import socket
+import time
 from collections.abc import Awaitable
 from pathlib import Path
 from typing import Final, final
@@ -34,6 +35,7 @@ from lvskeeper.daemon.router.snapshot import RouterSnapshots
 from lvskeeper.daemon.runtime.event_queue import EventQueue
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error
 from lvskeeper.daemon.runtime.open_files import allow_open_files
+from lvskeeper.daemon.runtime.time_slice import in_step
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.logs.render import Emit
@@ -166,7 +168,7 @@ class RouterRole:
             states = [machine.state for machine in self._instances.machines.values()]
             beat = Heartbeat(self._rounds, states.count(State.MASTER), len(states))
             self._channel.offer(beat)  # a supervisor that does not read must not stop the repairs
-            await asyncio.sleep(UPKEEP_INTERVAL)
+            await asyncio.sleep(in_step(UPKEEP_INTERVAL, time.monotonic(), UPKEEP_INTERVAL))
             self._reconciler.upkeep()
             self._rounds += 1
 

@@ -12,13 +12,9 @@ WAKE_INTERVAL: Final = 0.1
 """Seconds. Periodic work starts at multiples of this: a wake-up costs more than most such work."""
 
 
-def in_step(pause: float, now: float) -> float:
-    """Round *pause* so that it ends at a multiple of :data:`WAKE_INTERVAL`, unless it is short."""
-    return (
-        pause
-        if pause < WAKE_INTERVAL
-        else round((now + pause) / WAKE_INTERVAL) * WAKE_INTERVAL - now
-    )
+def in_step(pause: float, now: float, step: float = WAKE_INTERVAL) -> float:
+    """Round *pause* so that it ends at a multiple of *step*, unless it is shorter."""
+    return pause if pause < step else round((now + pause) / step) * step - now
 
 
 @final

@@ -65,7 +65,7 @@ class OverloadWatch:
                 await self._run(packets, tables, of_ipvs=namespace is not None)
             if not full:
                 reported = ""
-                await asyncio.sleep(in_step(INTERVAL, began))
+                await asyncio.sleep(in_step(INTERVAL, time.monotonic(), INTERVAL))
                 continue
             if not reported:
                 self._emit(events.KernelTableFull(", ".join(full)))

@@ -13,6 +13,8 @@ from msgspec import Struct
 from lvskeeper.core.vrrp.states import IllegalTransitionError
 from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, UNKNOWN, Status
 
+MAX_SHIFT: Final = 0.1
+"""Seconds by which a check may run early, until it shares the wake-up of each whole second."""
 KILL_DELAY: Final = 2.0
 """Seconds from SIGTERM to SIGKILL for a script that timed out (keepalived)."""
 STALL_DELAY: Final = 0.1
@@ -111,6 +113,8 @@ class ScriptTracker:
             # A run that was owed begins a new schedule, so that its timeout meets the next run too.
             planned = now if self._due == -inf else self._due
             self._due, self._is_run_owed = max(planned + self._spec.interval, now), False
+            if self._spec.ends_itself and self._spec.interval % 1 == 0:
+                self._due -= min(self._due % 1, MAX_SHIFT)
             if self._running and (self._spec.ends_itself or self._is_ending(now)):
                 self._is_run_owed = True
             elif self._running:

@@ -344,3 +344,19 @@ def test_process_delays() -> None:
 )
 def test_file_content(content: str, value: int) -> None:
     assert file_status(content) == Status(well=True, value=value)
+
+
+@pytest.mark.parametrize(
+    ("is_check", "interval", "starts"),
+    [
+        (True, 1, [0.25, 1.15, 2.05, 3, 4]),
+        (True, 1.5, [0.25, 1.75, 3.25]),
+        (False, 1, [0.25, 1.25, 2.25]),
+    ],
+)
+def test_a_check_moves_to_the_whole_second_and_is_never_late_for_that(is_check, interval, starts):
+    tracker = ScriptTracker(ScriptSpec(interval, ends_itself=is_check), 0.25)
+    for start in starts:
+        assert tracker.deadline() == pytest.approx(start)
+        assert tracker.on_timer(tracker.deadline()) == [ScriptAction.RUN]
+        tracker.on_exit(well=True)
