@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from lvskeeper.cli.defaults import DEFAULT_FILE
 
 if TYPE_CHECKING:
+    from lvskeeper.daemon.compile.draft_files import DraftFiles
     from lvskeeper.daemon.compile.local_host import LocalHost
 
 DEFAULT: Final = f"the file of the installed service, usually {DEFAULT_FILE}"
@@ -48,3 +49,22 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
         host.files = ServiceFiles(service, str(args.file), moves=True)
     host.for_service = isinstance(host.files, ServiceFiles)
     return host
+
+
+def host_for_draft(args: argparse.Namespace) -> "tuple[LocalHost, DraftFiles]":
+    """Like :func:`host_for`, but ``args.file`` will replace ``args.target``."""
+    from lvskeeper.cli.what_runs import what_runs
+    from lvskeeper.daemon.compile.draft_files import DraftFiles
+    from lvskeeper.errors import ExitStatus, OperatorError
+
+    draft, target = args.file, Path(args.target).absolute()
+    if draft is None or not Path(draft).is_file():
+        message = f"{draft} is no file" if draft else "--as needs the new FILE"
+        raise OperatorError(message, status=ExitStatus.CONFIG)
+    # Outside the service's folder, the target is a configuration of its own.
+    args.file = None if target.is_relative_to(what_runs().file.parent) else str(target)
+    host = host_for(args)
+    host.files = files = DraftFiles(
+        host.files, host.service if host.for_service else None, draft, target
+    )
+    return host, files

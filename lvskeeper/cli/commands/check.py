@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.reading_options import add_reading
-from lvskeeper.cli.service_view import DEFAULT, host_for
+from lvskeeper.cli.service_view import DEFAULT, host_for, host_for_draft
 from lvskeeper.units import format_count
 
 if TYPE_CHECKING:
@@ -26,7 +26,13 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--allow-empty", action="store_true", help="accept a file that serves nothing"
     )
     add_reading(parser)
-    parser.add_argument(
+    where = parser.add_mutually_exclusive_group()
+    where.add_argument(
+        "--as", dest="target", metavar="PATH",
+        help="check the service's configuration as it will be when FILE, with its owner and mode, "
+        "has replaced PATH: the service's file, or an included one",
+    )  # fmt: skip
+    where.add_argument(
         "--elsewhere", action="store_true",
         help="the file is for another machine: do not check interfaces, scripts and file "
         "permissions here",
@@ -64,14 +70,16 @@ def _check(args: argparse.Namespace) -> int:
     from lvskeeper.config.every_node import load_for_every_node
     from lvskeeper.config.load import load
     from lvskeeper.daemon.compile.local_host import compile_regex
-    from lvskeeper.errors import ExitStatus
+    from lvskeeper.errors import ExitStatus, OperatorError
     from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
-    host = None if args.elsewhere else host_for(args)
+    host, draft = host_for_draft(args) if args.target else (None, None)
+    host = host or (None if args.elsewhere else host_for(args))
     args.file = args.file or str(DEFAULT_FILE)
 
     def read(node: str, here: bool) -> "Loaded":
         files = host.files if host is not None and here else LocalFiles(copies=args.elsewhere)
+        files = draft.elsewhere() if draft and not here else files
         surroundings = local_surroundings(node, as_keepalived=args.as_keepalived)
         return load(
             args.file, files, surroundings, allow_empty=args.allow_empty, off=args.off,
@@ -83,6 +91,9 @@ def _check(args: argparse.Namespace) -> int:
     loaded = load_for_every_node(
         read, own, elsewhere=args.elsewhere and args.config_id is None, off=args.off
     )
+    if draft and loaded.config is not None and not draft.is_read:
+        message = f"{args.file} does not include {args.target}, so the new file was not checked"
+        raise OperatorError(message, status=ExitStatus.CONFIG, hint="Add the `include` first.")
     # Keep the model in a frozen reference cycle, so that the interpreter neither traverses nor
     # frees it at exit.
     kept: list[object] = [loaded]

@@ -35,6 +35,7 @@ _PROPERTIES: Final = (
     "MainPID", "ExecStart", "Environment", "EnvironmentFiles", "User", "Group",
     "SupplementaryGroups", "AmbientCapabilities", "LimitNOFILE", *HIDDEN, *_BOUND,
 )  # fmt: skip
+_READS_ALL: Final = frozenset({"cap_dac_override", "cap_dac_read_search"})
 
 
 @final
@@ -131,7 +132,7 @@ class Service(Struct, frozen=True):
         for location in locations:
             if folder := self._hiding(str(location)):
                 return f"{folder} is empty for the service"
-        if not self.capabilities.isdisjoint({"cap_dac_override", "cap_dac_read_search"}):
+        if not self.capabilities.isdisjoint(_READS_ALL):
             return ""
         steps = [(step, os.X_OK) for location in locations for step in reversed(location.parents)]
         steps = [
@@ -147,6 +148,14 @@ class Service(Struct, frozen=True):
                             f"(chgrp {self.user} {name} && chmod g+rX {name})"
                         )
         return ""
+
+    def can_read_moved(self, path: str) -> bool:
+        """Return whether the owner and the mode of *path* admit the service, in any folder."""
+        if not self.capabilities.isdisjoint(_READS_ALL):
+            return True
+        with Path(path).open("rb") as file, acting_as(self.account()) as switched:
+            link = f"/proc/self/fd/{file.fileno()}"
+            return not switched or os.access(link, os.R_OK, effective_ids=True)
 
     def _hiding(self, path: str) -> str:
         """Return the folder that hides *path*; empty if none does."""
