@@ -7,13 +7,18 @@ import sys
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
+from math import inf
 from typing import Final, TypeVar, final
+
+from msgspec.structs import replace
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
+from lvskeeper.cli.waiting import TRANSIENT_ERRORS, unhealthy, wait_until_none, without_clients
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.status.override_text import in_words
-from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView, VirtualView
+from lvskeeper.observe.views.director import OrderView, OverridesView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import MAX_REASON, format_count
@@ -25,11 +30,6 @@ POLL_INTERVAL: Final = 0.5
 
 RESTART_TIMEOUT: Final = 60.0
 """Seconds that ``--wait`` waits for a daemon or IPVS process that restarts."""
-
-_TRANSIENT_ERRORS: Final = frozenset(
-    {ExitStatus.NO_DAEMON, ExitStatus.TIMED_OUT, ExitStatus.PERMISSION}
-)
-"""Errors during a start: until the file is loaded, only the daemon's user may connect."""
 
 _LIFTED: Final = {"drain": "undrained", "disable": "enabled"}
 
@@ -111,53 +111,104 @@ def add_deadline(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--wait",
         action="store_true",
-        help="return when the server has left the table; with share_orders, on all nodes",
+        help="return when no client has an open connection to it; with share_orders, on any node",
     )
+    add_limit(parser, "the drain goes on (default: none)", inf)
+
+
+def add_limit(parser: argparse.ArgumentParser, then: str, default: float) -> None:
+    """Declare how long ``--wait`` waits."""
+    parser.add_argument(
+        "--limit", type=duration, default=default, metavar="TIME",
+        help=f"end --wait with status 10 after this time; {then}",
+    )  # fmt: skip
+
+
+def add_if_needed(parser: argparse.ArgumentParser) -> None:
+    """Declare that a command that ends an order can be repeated."""
+    parser.add_argument(
+        "--if-needed", action="store_true",
+        help="exit with 0 instead of 9 if there is no order to end",
+    )  # fmt: skip
 
 
 def carry_out(
     args: argparse.Namespace, action: str, servers: Sequence[str] = ("",), **fields: object
 ) -> int:
-    """Ask the daemon for *action*, once for each of *servers*; print the result.
+    """Ask the daemon for *action* for all *servers*; print the result, and return the exit status.
 
-    Returns the exit status. Raises :class:`OperatorError` for the first server that the daemon
-    refuses; the orders for earlier servers stay in force and are printed.
+    Raises :class:`OperatorError` if the daemon refuses one server; nothing has changed then.
     """
-    client = Client(args.run_dir)
-    text = args.output == "text"
-    wanted = {name: value for name, value in fields.items() if value is not None}
+    client, text = Client(args.run_dir), args.output == "text"
+    waits, until = getattr(args, "wait", False), time.monotonic() + getattr(args, "limit", inf)
+    request: dict[str, object] = {"action": action, "server": servers[0]}
+    request |= {name: value for name, value in fields.items() if value is not None}
     lifts = action in ("undrain", "enable")
+    if lifts and args.if_needed:
+        request["if_needed"] = True
     before = client.get("/overrides", OverridesView).orders if lifts or text else ()
-    given: list[OrderView] = []
-    lifted: list[Lifted] = []
-    last = OverridesView(0.0, ())
     try:
-        for server in servers:
-            request = {"action": action, "server": server, **wanted}
-            last = client.post("/overrides", request, OverridesView)
-            given += last.orders
-            if text:
-                for order in last.orders:
-                    print(describe(order) + _replaced(order, before), flush=True)
+        if lifts and waits:
+            _wait_for_health(client, _post(client, request | {"dry_run": True}, servers), until)
+        answer = _post(client, request, servers)
+    except OperatorError:
+        if not text:
+            print_json({"changed": False, "orders": [], "lifted": []})
+        raise
+    given, lifted = [*answer.orders], _lifted(client, before) if lifts else []
+    if text:
+        lines = [*(describe(order) + _replaced(order, before) for order in given), *lifted]
+        print(*lines or ["there was no order to end"], sep="\n", flush=True)
+    status = _say_where(client, answer, quiet=not text)
+    try:
+        if waits and lifts:
+            found = wait_until_none(partial(without_clients, client, {*answer.subjects}), until)
+            _give_up(found, "The order has ended. See `lvskeeper explain rs SERVER`.")
+        elif waits:
+            status = wait(client, given, until, quiet=not text, shared=bool(answer.shared))
+            if answer.shared and status == ExitStatus.OK:
+                status = wait_for_nodes(client, given, until, quiet=not text)
+            subjects = {(order.virtual_server, order.real_server) for order in given}
+            now = () if text else client.get("/overrides", OverridesView).orders
+            given = [new for new in now if (new.virtual_server, new.real_server) in subjects]
     finally:
-        if lifts:
-            lifted = _lifted(client, before)
-        if text and lifted:
-            print(*lifted, sep="\n")
-        if not text and not getattr(args, "wait", False):
-            print_json({"orders": given, "lifted": lifted, **_nodes(last)})
-    status = _say_where(client, last, quiet=not text)
-    if not getattr(args, "wait", False):
-        return status
-    status = wait(client, given, quiet=not text)
-    if last.shared and status == ExitStatus.OK:
-        status = wait_for_nodes(client, given, quiet=not text)
-    if not text:
-        subjects = {(order.virtual_server, order.real_server) for order in given}
-        now = client.get("/overrides", OverridesView).orders
-        left = [order for order in now if (order.virtual_server, order.real_server) in subjects]
-        print_json({"orders": left, "lifted": [], **_nodes(last)})
+        if not text:
+            result = {"changed": answer.changed, "orders": given, "lifted": lifted}
+            print_json(result | _nodes(answer))
     return status
+
+
+def _post(client: Client, request: dict[str, object], servers: Sequence[str]) -> OverridesView:
+    more = {"more_servers": servers[1:]} if servers[1:] else {}
+    try:
+        return client.post("/overrides", request | more, OverridesView)
+    except OperatorError as error:
+        if not (more and "`more_servers`" in error.message):
+            raise
+    # A daemon of an older version takes one at a time.
+    answers = [_post(client, request | {"server": name}, [name]) for name in servers]
+    return replace(answers[-1], orders=tuple(new for part in answers for new in part.orders))
+
+
+def _wait_for_health(client: Client, plan: OverridesView, until: float) -> None:
+    """Wait for new results: the last ones may be from before the restart of the server."""
+    if plan.changed:
+        since, shared = time.monotonic(), bool(plan.shared)
+        find = partial(unhealthy, client, {*plan.subjects}, since, shared=shared)
+        _give_up(wait_until_none(find, until), "The order stays. Repair the server, and try again.")
+
+
+def _give_up(obstacles: Sequence[str], hint: str) -> None:
+    if obstacles:
+        message = f"the time is up: {'; '.join(obstacles[:3])}"
+        raise OperatorError(message, status=ExitStatus.TIMED_OUT, hint=hint)
+
+
+def _pause(until: float) -> None:
+    if time.monotonic() >= until:
+        hint = "The drain goes on: `lvskeeper status drains`. --deadline cuts the connections."
+        _give_up(["clients may still have open connections"], hint)
+    time.sleep(POLL_INTERVAL)
 
 
 def _replaced(order: OrderView, before: Sequence[OrderView]) -> str:
@@ -269,10 +320,13 @@ def _subject(virtual_server: str, real_server: str) -> str:
     return f"{real_server} of {virtual_server}" if real_server else virtual_server
 
 
-def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> int:
+def wait(
+    client: Client, given: Sequence[OrderView], until: float, *, quiet: bool, shared: bool
+) -> int:
     """Wait until the overrides *given* are drained or lifted; return the exit status.
 
-    Prints each change of the number of connections, unless it must be *quiet*.
+    Prints each change of the number of connections, unless it must be *quiet*. If orders are
+    *shared*, the director that has the virtual address decides.
     """
     subjects = {(order.virtual_server, order.real_server) for order in given}
     shown: dict[tuple[str, str], str] = {}
@@ -285,7 +339,9 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
             left = f"{order.override.connections} left" if order else ""
             if order is None or order.override.kind == "weight":
                 lifted = True
-            elif order.override.state == "draining":
+            elif order.override.state == "draining" and not (
+                shared and order.override.is_elsewhere
+            ):
                 if shown.get(subject) != left and order.override.connections is not None:
                     if not quiet:
                         print(describe(order), flush=True)
@@ -295,13 +351,13 @@ def wait(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> 
                 print(describe(order), flush=True)
             subjects.discard(subject)
         if subjects:
-            time.sleep(POLL_INTERVAL)
+            _pause(until)
     if lifted:
         print("lifted before it was drained", file=sys.stderr)
     return ExitStatus.REFUSED if lifted else ExitStatus.OK
 
 
-def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = False) -> int:
+def wait_for_nodes(client: Client, given: Sequence[OrderView], limit: float, *, quiet: bool) -> int:
     """Wait until the other nodes have drained *given* too; return the exit status.
 
     A node that does not yet report exactly these orders gets :data:`RESTART_TIMEOUT` to do so.
@@ -317,14 +373,21 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = 
         if own and len(drains) < len(subjects):
             print("lifted before it was drained", file=sys.stderr)
             return ExitStatus.REFUSED
-        unknown, draining = [], False
+        reported = (_drains(director, subjects) for director in view.directors.values())
+        served = {
+            order.subject
+            for orders in reported
+            for order in orders
+            if order.override and not order.override.is_elsewhere
+        }
+        unknown, draining = [], bool(_connections_left(drains, served))
         for name in others:
             director = view.directors.get(name)
             held = _copies(drains, director) if own and director else None
             if held is None:
                 unknown.append(name)
                 continue
-            left = [override.connections or 0 for override in held if override.state == "draining"]
+            left = _connections_left(held, served)
             draining |= bool(left)
             state = f"draining, {sum(left)} connections left" if left else "drained"
             if not quiet and shown.get(name) != state:
@@ -334,13 +397,23 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], *, quiet: bool = 
             until = time.monotonic() + RESTART_TIMEOUT
         if not draining and (not unknown or time.monotonic() > until):
             break
-        time.sleep(POLL_INTERVAL)
+        _pause(limit)
     if unknown:
         names = ", ".join(unknown)
         message = f"drained here, but {names} has not reported the order for {RESTART_TIMEOUT:g} s"
         hint = "If it is down, it has no connections. See `lvskeeper status --cluster`."
         raise OperatorError(message, status=ExitStatus.TIMED_OUT, hint=hint)
     return ExitStatus.OK
+
+
+def _connections_left(orders: Sequence[SharedOrder], served: set[tuple[str, str]]) -> list[int]:
+    """Return the connections of each drain, without a backup's entries for *served* subjects."""
+    return [
+        view.connections or 0
+        for order in orders
+        if (view := order.override) and view.state == "draining"
+        if not (view.is_elsewhere and order.subject in served)
+    ]
 
 
 def _drains(director: DirectorHealth, subjects: set[tuple[str, str]]) -> list[SharedOrder]:
@@ -351,9 +424,11 @@ def _drains(director: DirectorHealth, subjects: set[tuple[str, str]]) -> list[Sh
     ]
 
 
-def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[OverrideView] | None:
+def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[SharedOrder] | None:
     """Return the state of *orders* on *director*; ``None`` if it lacks one of them."""
-    held = {(order.subject, order.stamp): order.override for order in director.orders or ()}
+    held = {
+        (order.subject, order.stamp): order for order in director.orders or () if order.override
+    }
     found = [
         held.get((order.subject, order.stamp)) for order in orders if director.has(order.subject)
     ]
@@ -368,7 +443,7 @@ def _get_with_retry(client: Client, path: str, kind: type[T]) -> T:
         try:
             return client.get(path, kind)
         except OperatorError as error:
-            if error.status not in _TRANSIENT_ERRORS:
+            if error.status not in TRANSIENT_ERRORS:
                 raise
             if time.monotonic() > until:
                 raise OperatorError(

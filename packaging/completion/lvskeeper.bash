@@ -36,6 +36,7 @@ _lvskeeper() {
         'check:-i' | 'check:--config-id') :; return ;;
         'check:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
         'check:--compat') COMPREPLY=($(compgen -W 'keepalived' -- "$cur")); return ;;
+        'check:--as') _lvskeeper_files -f; return ;;
         'check:-o' | 'check:--output' | 'check:--format') COMPREPLY=($(compgen -W 'text json github' -- "$cur")); return ;;
         'rehearse:-i' | 'rehearse:--config-id') :; return ;;
         'rehearse:--off') COMPREPLY=($(compgen -W "$codes" -- "$cur")); return ;;
@@ -99,6 +100,8 @@ _lvskeeper() {
         'status:--watch') :; return ;;
         'status:--is-master') _lvskeeper_names instance; return ;;
         'status:--is-serving') _lvskeeper_names vs; return ;;
+        'status:--limit') :; return ;;
+        'status:--ignore') :; return ;;
         'status:--names') COMPREPLY=($(compgen -W 'vs rs instance bfd' -- "$cur")); return ;;
         'status:--run-dir') _lvskeeper_files -d; return ;;
         'explain:-o' | 'explain:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
@@ -129,11 +132,13 @@ _lvskeeper() {
         'replay:-o' | 'replay:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'drain:--vs') _lvskeeper_names vs; return ;;
         'drain:--deadline') :; return ;;
+        'drain:--limit') :; return ;;
         'drain:--for') :; return ;;
         'drain:--reason' | 'drain:--why') :; return ;;
         'drain:-o' | 'drain:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'drain:--run-dir') _lvskeeper_files -d; return ;;
         'undrain:--vs') _lvskeeper_names vs; return ;;
+        'undrain:--limit') :; return ;;
         'undrain:-o' | 'undrain:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'undrain:--run-dir') _lvskeeper_files -d; return ;;
         'weight:--vs') _lvskeeper_names vs; return ;;
@@ -142,6 +147,7 @@ _lvskeeper() {
         'weight:-o' | 'weight:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'weight:--run-dir') _lvskeeper_files -d; return ;;
         'disable:--deadline') :; return ;;
+        'disable:--limit') :; return ;;
         'disable:--for') :; return ;;
         'disable:--reason' | 'disable:--why') :; return ;;
         'disable:-o' | 'disable:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
@@ -205,7 +211,7 @@ _lvskeeper() {
             ;;
         'check')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --strict --allow-empty -i --config-id --off --compat --elsewhere -o --output --format' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --strict --allow-empty -i --config-id --off --compat --as --elsewhere -o --output --format' -- "$cur"))
             else
                 _lvskeeper_files -f
             fi
@@ -296,7 +302,7 @@ _lvskeeper() {
             ;;
         'status')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -o --output --watch --cluster --is-master --is-serving --names --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help -o --output --watch --cluster --is-master --is-serving --is-ready --limit --ignore --names --run-dir' -- "$cur"))
             else
                 COMPREPLY=($(compgen -W 'vs rs vrrp bfd checks overrides drains access denials lips sync resources' -- "$cur"))
             fi
@@ -352,35 +358,35 @@ _lvskeeper() {
             ;;
         'drain')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --vs --deadline --wait --for --reason --why --force -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --vs --deadline --wait --limit --for --reason --why --force -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names rs
             fi
             ;;
         'undrain')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --vs -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --vs --wait --limit --if-needed -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names rs
             fi
             ;;
         'weight')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --vs --for --reason --why --force -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --vs --for --reason --why --force --if-needed -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names rs
             fi
             ;;
         'disable')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --deadline --wait --for --reason --why -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --deadline --wait --limit --for --reason --why -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names vs
             fi
             ;;
         'enable')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --if-needed -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names vs
             fi
@@ -394,14 +400,14 @@ _lvskeeper() {
             ;;
         'undeny')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --reason --why -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --reason --why --if-needed -o --output --run-dir' -- "$cur"))
             else
                 :
             fi
             ;;
         'handover')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --cancel --force --limit --reason --why -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --cancel --if-needed --force --limit --reason --why -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names instance
             fi

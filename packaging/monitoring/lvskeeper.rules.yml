@@ -29,7 +29,7 @@
         },
         {
           "alert": "LvskeeperProblem",
-          "expr": "lvskeeper_problems{kind=~\"process_dies|address_claimed|adverts_rejected|adverts_blocked|peer_firewall|addresses_differ|tracker_fails|takeover_held|notify_failed|resource_gave_way|lips_refused|service_in_doubt|syn_flood|checks_late|feature_fails|file_unusable|peer_silent|peer_unfit|file_mistake\"}",
+          "expr": "lvskeeper_problems{kind=~\"process_dies|address_claimed|adverts_rejected|adverts_blocked|peer_firewall|addresses_differ|tracker_fails|takeover_held|notify_failed|resource_gave_way|lips_refused|service_in_doubt|syn_flood|checks_late|feature_fails|file_unusable|peer_silent|peer_unfit|file_mistake\"} unless (lvskeeper_problems{kind=\"peer_silent\"} and on (job, cluster) (max_over_time(lvskeeper_vrrp_handover_age_seconds[10m]) unless on (job, instance) lvskeeper_info))",
           "for": "2m",
           "labels": {
             "severity": "warning"
@@ -53,7 +53,7 @@
         },
         {
           "alert": "LvskeeperGone",
-          "expr": "absent(lvskeeper_info) or up{job=~\".*lvskeeper.*\"} == 0 or (up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d])) or (up and on (job, instance) max_over_time(lvskeeper_info[1d]) unless on (job, instance) lvskeeper_info)",
+          "expr": "absent(lvskeeper_info) or (up{job=~\".*lvskeeper.*\"} == 0 or (up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d])) or (up and on (job, instance) max_over_time(lvskeeper_info[1d]) unless on (job, instance) lvskeeper_info)) unless on (job, instance) (max_over_time(lvskeeper_vrrp_handover_age_seconds[10m]) unless on (job, instance) lvskeeper_info)",
           "for": "1m",
           "labels": {
             "severity": "warning"
@@ -281,7 +281,7 @@
         },
         {
           "alert": "LvskeeperRealServerSilent",
-          "expr": "lvskeeper_real_server_silent == 1",
+          "expr": "lvskeeper_real_server_silent == 1 unless on (job, instance, virtual_server, real_server) lvskeeper_real_server_order_age_seconds{weight=\"0\"}",
           "for": "2m",
           "labels": {
             "severity": "warning"
@@ -293,7 +293,7 @@
         },
         {
           "alert": "LvskeeperRealServerSuspect",
-          "expr": "lvskeeper_real_server_suspect == 1",
+          "expr": "lvskeeper_real_server_suspect == 1 unless on (job, instance, virtual_server, real_server) lvskeeper_real_server_order_age_seconds{weight=\"0\"}",
           "for": "2m",
           "labels": {
             "severity": "warning"
@@ -317,7 +317,7 @@
         },
         {
           "alert": "LvskeeperRealServerDown",
-          "expr": "lvskeeper_real_server_up == 0",
+          "expr": "lvskeeper_real_server_up == 0 unless on (job, instance, virtual_server, real_server) lvskeeper_real_server_order_age_seconds{weight=\"0\"}",
           "for": "2m",
           "labels": {
             "severity": "warning"
@@ -325,6 +325,18 @@
           "annotations": {
             "summary": "Real server {{ $labels.real_server }} of {{ $labels.virtual_server }} is down.",
             "description": "Run `lvskeeper explain rs NAME` to see which check fails, and why."
+          }
+        },
+        {
+          "alert": "LvskeeperNoSpare",
+          "expr": "lvskeeper_problems{kind=\"no_spare\"}",
+          "for": "15m",
+          "labels": {
+            "severity": "warning"
+          },
+          "annotations": {
+            "summary": "Virtual server {{ $labels.subject }} has no spare real server.",
+            "description": "Finish the maintenance; `lvskeeper status overrides` shows who has begun it."
           }
         },
         {
@@ -425,7 +437,7 @@
         },
         {
           "alert": "LvskeeperStateNotCarried",
-          "expr": "lvskeeper_state_sync_keeps == 0",
+          "expr": "lvskeeper_state_sync_keeps == 0 unless on (job, cluster) (max_over_time(lvskeeper_vrrp_handover_age_seconds[10m]) unless on (job, instance) lvskeeper_info)",
           "for": "2m",
           "labels": {
             "severity": "warning"

@@ -155,12 +155,71 @@ async def test_several_servers_are_drained_and_reported_as_json(command: Command
     assert status == ExitStatus.OK
     assert {one["real_server"] for one in orders} == {f"127.0.0.1:{port}" for port in PORTS}
     assert {one["override"]["state"] for one in orders} == {"drained"}
-    # What was done before a refusal is reported, too.
     status, out, err = await command("undrain", f"127.0.0.1:{PORTS[0]}", "192.0.2.99", "-o", "json")
     assert (status, err) == (
         ExitStatus.NOT_FOUND, "lvskeeper undrain: there is nothing to undo for 192.0.2.99\n",
     )  # fmt: skip
+    assert json.loads(out) == {"changed": False, "orders": [], "lifted": []}
+    _, out, _ = await command("undrain", f"127.0.0.1:{PORTS[0]}", "-o", "json")
     assert [one["now"] for one in json.loads(out)["lifted"]] == ["serves with weight 1"]
+
+
+async def test_a_refused_drain_of_several_servers_drains_none(command):
+    everyone = [f"127.0.0.1:{port}" for port in PORTS]
+    assert (await command("drain", *everyone))[0] == ExitStatus.REFUSED
+    assert (await command("drain", everyone[0], "192.0.2.99"))[0] == ExitStatus.NOT_FOUND
+    assert "127.0.0.1" not in (await command("status", "overrides"))[1]
+
+
+@pytest.mark.parametrize(
+    ("order", "end"),
+    [
+        ("drain 127.0.0.1:8091", "undrain 127.0.0.1 --vs 198.51.100.1"),
+        ("weight 127.0.0.1:8091 5", "weight 127.0.0.1:8091 reset"),
+        ("disable 198.51.100.1", "enable 198.51.100.1"),
+        ("deny 203.0.113.7", "undeny 203.0.113.7"),
+        ("handover", "handover --cancel"),
+    ],
+)
+async def test_each_order_can_be_repeated_and_says_whether_it_changed_anything(
+    command, daemon, monkeypatch, order, end
+):
+    monkeypatch.setattr(handover, "IDLE_TIMEOUT", 0.0)
+    daemon.file.write_text(configuration(*PORTS, extra="  announce"))
+    await command("reload")
+    for line in (order, f"{end} --if-needed"):
+        for changed in (True, False):
+            status, out, err = await command(*line.split(), "-o", "json")
+            assert (status, json.loads(out)["changed"]) == (ExitStatus.OK, changed), (line, err)
+    assert (await command(*end.split()))[0] == ExitStatus.NOT_FOUND
+
+
+async def test_a_repeated_drain_keeps_its_reason_and_a_typo_is_always_an_error(command):
+    await command("drain", "127.0.0.1:8091", "--reason", "disks")
+    assert (await command("drain", "127.0.0.1:8091"))[1].endswith(": disks\n")
+    for words in (["127.0.0.9"], ["127.0.0.1", "--vs", "198.51.100.9"]):
+        assert (await command("undrain", *words, "--if-needed"))[0] == ExitStatus.NOT_FOUND
+
+
+async def test_a_server_returns_only_when_it_passes_its_check(command, daemon):
+    server = f"127.0.0.1:{CLOSED_PORT}"
+    daemon.file.write_text(configuration(*PORTS, CLOSED_PORT))
+    await command("reload")
+    assert (await command("drain", server, "--wait", "--limit", "0"))[0] == ExitStatus.TIMED_OUT
+    status, _, err = await command("undrain", server, "--wait", "--limit", "0")
+    assert (status, "connection refused" in err) == (ExitStatus.TIMED_OUT, True)
+    assert 'order="drain"' in (await command("metrics"))[1]
+    async with listening(CLOSED_PORT):
+        status, out, _ = await command("undrain", server, "--wait")
+    assert (status, out.endswith("undrained; serves with weight 1\n")) == (ExitStatus.OK, True)
+
+
+async def test_a_director_is_ready_when_nothing_keeps_it_from_serving(command):
+    status, _, err = await command("status", "--is-ready")
+    assert (status, err.endswith("[address_missing]\n")) == (ExitStatus.ATTENTION, True)
+    assert await command("status", "--is-ready", "--ignore", "address_missing") == (0, "", "")
+    run("ip address add 198.51.100.1/32 dev lo")
+    assert await command("status", "--is-ready", "--limit", "1m") == (0, "", "")
 
 
 async def test_a_reload_reports_what_it_did_and_can_be_confirmed(

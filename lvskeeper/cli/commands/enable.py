@@ -11,6 +11,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "virtual_servers", nargs="+", metavar="VS",
         help="virtual server: its name in status, or its address with or without the port",
     )  # fmt: skip
+    orders.add_if_needed(parser)
     orders.add_daemon(parser)
 
 

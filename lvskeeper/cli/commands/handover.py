@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from lvskeeper.cli.client import Client
-from lvskeeper.cli.orders import add_daemon, add_reason, duration
+from lvskeeper.cli.orders import add_daemon, add_if_needed, add_reason, duration
 from lvskeeper.cli.output import print_json
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.text_table import in_words
@@ -34,6 +34,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--cancel", action="store_true", help="end the handover, and return at once"
     )
+    add_if_needed(parser)
     parser.add_argument(
         "--force", action="store_true", help="do it even if the peer is not known to be ready"
     )
@@ -61,23 +62,29 @@ def run(args: argparse.Namespace) -> int:
     client = Client(args.run_dir)
     text = args.output == "text"
     before = client.get("/handover", HandoverProgressView)
-    request = {"cancel": args.cancel, "reason": args.reason}
+    request = {
+        "cancel": args.cancel,
+        "reason": args.reason or next(filter(None, _orders(before)), ""),
+    }
     if before.instances or args.instances:  # a daemon of an older version knows neither
         request |= {"instances": args.instances, "force": args.force}
+    if args.if_needed:
+        request["if_needed"] = True
     now = client.post("/handover", request, HandoverProgressView)
+    changed = _orders(now) != _orders(before)
     if now.instances:
-        return _of_pair(args, client, now)
+        return _of_pair(args, client, now, changed=changed)
     if args.cancel:
         if text:
             print(f"announces {in_words(now.addresses) or 'no address: no quorum is reached'}")
         else:
-            print_json({"ready": False, "progress": now})
+            print_json({"changed": changed, "ready": False, "progress": now})
         return ExitStatus.OK
     if text and before.addresses:
         print(f"withdrew {in_words(before.addresses)}", flush=True)
     ready, now = _wait(client, now, args.limit, text=text)
     if not text:
-        print_json({"ready": ready, "progress": now})
+        print_json({"changed": changed, "ready": ready, "progress": now})
     elif ready:
         print(f"nothing forwarded for {IDLE_TIMEOUT:g} s: this machine can be rebooted")
         print("to announce the addresses again without a reboot: lvskeeper handover --cancel")
@@ -92,7 +99,15 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.OK if ready else ExitStatus.TIMED_OUT
 
 
-def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView) -> int:
+def _orders(view: HandoverProgressView) -> list[str | None]:
+    """Return the reason of each order, or ``None`` for what is not handed over."""
+    orders = view.handover, *(instance.handover for instance in view.instances)
+    return [order.reason if order else None for order in orders]
+
+
+def _of_pair(
+    args: argparse.Namespace, client: Client, now: HandoverProgressView, *, changed: bool
+) -> int:
     """Wait until a peer is master of the instances with an order, and say what follows."""
     for text in now.ignored:
         print(f"lvskeeper: {text}", file=sys.stderr)
@@ -117,7 +132,7 @@ def _of_pair(args: argparse.Namespace, client: Client, now: HandoverProgressView
     late = [] if args.cancel else _starting(now)
     ready = not (args.cancel or _unserved(now, ordered=False) or now.addresses or late)
     if args.output != "text":
-        print_json({"ready": ready, "progress": now})
+        print_json({"changed": changed, "ready": ready, "progress": now})
     elif args.cancel:
         print("the handover has ended; the priorities decide which director is master")
     else:

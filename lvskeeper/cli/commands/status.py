@@ -53,6 +53,20 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="print nothing; exit with 0 if the virtual server takes new connections, else 1",
     )  # fmt: skip
     parser.add_argument(
+        "--is-ready", action="store_true",
+        help="exit with 0 if this director is healthy, and serves or could take over; else print "
+        "why not, and exit with 1",
+    )  # fmt: skip
+    parser.add_argument(
+        "--limit", type=_duration, default=0.0, metavar="TIME",
+        help="with --is-ready: wait up to this time for a yes, also for a daemon that starts",
+    )  # fmt: skip
+    parser.add_argument(
+        "--ignore", action="append", default=[], type=_kind, metavar="KIND",
+        help="with --is-ready: a kind of problem that does not count, as it stands in brackets "
+        "after the reason; may be repeated",
+    )  # fmt: skip
+    parser.add_argument(
         "--names", choices=("vs", "rs", "instance", "bfd"),
         help="print only the names of virtual servers, real servers, VRRP instances or BFD "
         "sessions, one a line",
@@ -66,19 +80,51 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
 
 
+def _duration(text: str) -> float:
+    from lvskeeper.cli.orders import duration
+
+    return duration(text)
+
+
+def _kind(text: str) -> str:
+    from lvskeeper.observe.status.problem_kinds import ProblemKind
+
+    if text not in (labels := [kind.label for kind in ProblemKind]):
+        raise argparse.ArgumentTypeError(f"'{text}' is none of {', '.join(labels)}")
+    return text
+
+
 def run(args: argparse.Namespace) -> int:
     """Print the state; return the exit status."""
     client = Client(args.run_dir)
+    if (args.limit or args.ignore) and not args.is_ready:
+        raise OperatorError("--limit and --ignore need --is-ready", status=ExitStatus.CONFIG)
+    if args.is_ready and not _is_ready(client, args):
+        return ExitStatus.ATTENTION
     if args.names is not None:
         print("\n".join(_names(client.snapshot(), args.names)))
         return ExitStatus.OK
-    if args.is_master is not None or args.is_serving is not None:
+    if args.is_ready or args.is_master is not None or args.is_serving is not None:
         return _answer(client.snapshot(args.is_serving or ""), args.is_master, args.is_serving)
     if args.watch is None:
         return _show_cluster(client, args) if args.cluster else _show(client, args)
     if args.watch <= 0:
         raise OperatorError("--watch needs a time above 0", status=ExitStatus.CONFIG)
     return _watch(client, args)
+
+
+def _is_ready(client: Client, args: argparse.Namespace) -> bool:
+    from lvskeeper.cli.output import print_json
+    from lvskeeper.cli.waiting import wait_until_none
+    from lvskeeper.observe.status.readiness import obstacles
+
+    until = time.monotonic() + args.limit
+    found = wait_until_none(lambda: obstacles(client.snapshot(), args.ignore), until)
+    if args.output == "json":
+        print_json({"ready": not found, "obstacles": found})
+    elif found:
+        print(*(f"not ready: {text}" for text in found), sep="\n", file=sys.stderr)
+    return not found
 
 
 def _answer(snapshot: "Snapshot", instance: str | None, virtual: str | None) -> int:

@@ -8,6 +8,12 @@ from lvskeeper.cli import orders
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``undrain``."""
     orders.add_server(parser, several=True)
+    parser.add_argument(
+        "--wait", action="store_true",
+        help="first wait until the server passes its checks again; return when it gets clients",
+    )  # fmt: skip
+    orders.add_limit(parser, "a server that is down stays drained (default: 5m)", 300.0)
+    orders.add_if_needed(parser)
     orders.add_daemon(parser)
     parser.epilog = "A server has one order at a time, so this also ends an order of `weight`."
 

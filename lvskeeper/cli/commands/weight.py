@@ -14,6 +14,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
     orders.add_time(parser)
     orders.add_force(parser)
+    orders.add_if_needed(parser)
     orders.add_daemon(parser)
     parser.epilog = f"The weight holds until a reset. {orders.WHERE}"
 

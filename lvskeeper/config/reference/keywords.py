@@ -13,8 +13,8 @@ _TITLE: Final = "# Configuration\n"
 _INTRO: Final = """
 `lvskeeper check FILE` finds all errors of a file and changes nothing. Its exit status is 0 for a
 good file, 1 for warnings with `--strict`, and 2 for errors. `--format json` prints one JSON
-document, `--format github` workflow commands. With Ansible's `template` and `copy`, `validate:
-lvskeeper check %s` keeps a wrong file out. `conf/` has commented examples.
+document, `--format github` workflow commands. `--as PATH` checks a new file before it replaces
+PATH, as for Ansible's `validate`. `conf/` has commented examples.
 
 `check` also examines the machine that it runs on. A missing interface is an error (with
 `dynamic_interfaces` a warning). Each script is examined as its user. If it cannot start and would

@@ -37,6 +37,9 @@ file during the work on it.
 EMPTY_POLLS: Final = 2
 """Consecutive polls that must find no connection: one may have been scheduled before weight 0."""
 
+SILENCE_TIMEOUT: Final = 10.0
+"""Seconds without a packet after which inactive entries of unknown state count as closed."""
+
 MAX_ORDERS: Final = 10_000
 """The limit for orders in force, and separately for ended orders."""
 MIN_CLOCK_STEP: Final = 1.0
@@ -99,6 +102,14 @@ class Order(Struct, frozen=True):
         """Whether it waits for connections to end."""
         return self.kind is not Kind.WEIGHT
 
+    def after(self, old: "Order | None") -> "Order":
+        """Return it as it follows *old*: a repetition keeps its age, its author and its reason."""
+        if old is None or (old.kind, old.weight) != (self.kind, self.weight):
+            return self
+        new = replace(self, reason=self.reason or old.reason)
+        is_same = (new.until, new.deadline, new.reason) == (old.until, old.deadline, old.reason)
+        return old if is_same else new
+
     def has_expired(self, now: float) -> bool:
         """Return whether its own time is over."""
         return self.until is not None and now >= self.until
@@ -138,11 +149,15 @@ class Left(Struct, frozen=True):
     """Connections of a draining server that the kernel still has."""
 
     connections: int
-    """Active and inactive ones: closing connections need the server as well."""
+    """Those that may be open, also in one direction only."""
     templates: int = 0
     """Persistence templates, which bring clients back to the server."""
     complete: bool = True
     """If false, there may be more connections, and only a deadline ends the drain."""
+    closed: int = 0
+    """Further entries. The server stays in the table for them, so that late packets reach it."""
+    packets: int | None = None
+    """Its packets so far, if all *connections* are inactive entries of TCP in an unknown state."""
 
 
 @final
@@ -211,6 +226,8 @@ class _Poll(NamedTuple):
     left: Left
     empty: int
     """Consecutive polls that found no connection."""
+    changed_at: float
+    """When the number of packets last changed."""
 
 
 @final
@@ -255,6 +272,11 @@ class Book:
         poll = self._polls.get(virtual, {}).get(server)
         return poll and poll.left
 
+    def is_idle(self, virtual: str, server: DestKey) -> bool:
+        """Return whether no client has an open connection to a draining server."""
+        poll = self._polls.get(virtual, {}).get(server)
+        return poll is not None and poll.empty >= EMPTY_POLLS
+
     def give(self, subject: Subject, order: Order) -> None:
         """Add *order* for *subject*, and replace any other.
 
@@ -271,11 +293,6 @@ class Book:
         self._entries[subject] = order
         self.ended.pop(subject, None)
         self.lapsed.pop(subject, None)
-
-    def restore(self, earlier: "Book") -> None:
-        """Take the orders of *earlier*; that undoes all changes since."""
-        self._entries, self.ended = dict(earlier.entries), dict(earlier.ended)
-        self.lapsed = dict(earlier.lapsed)
 
     def lift(self, subject: Subject, stamp: Stamp | None = None) -> Order | None:
         """Remove and return the order for *subject*; orders up to *stamp* cannot come back."""
@@ -359,18 +376,22 @@ class Book:
         A server that is not in *found* is not in the table.
         """
         effects: list[Effect] = []
-        for server, left in found.items():
+        for server, counted in found.items():
             drains = self._drains_of(virtual, server)
             if not drains:
                 continue
             polls = self._polls.setdefault(virtual, {})
+            left, last = counted, polls.get(server)
+            changed_at = last.changed_at if last and last.left.packets == left.packets else now
+            if left.packets is not None and now - changed_at >= SILENCE_TIMEOUT:
+                left = replace(left, connections=0, closed=left.connections)
             holds = left.templates if service.persistent and service.templates_hold else 0
             empty = left.complete and not left.connections and not holds
-            before = polls[server].empty if server in polls else 0
-            polls[server] = _Poll(left, before + 1 if empty else 0)
+            before = last.empty if last else 0
+            polls[server] = _Poll(left, before + 1 if empty else 0, changed_at)
             deadlines = [order.deadline for _, order in drains if order.deadline is not None]
             overdue = bool(deadlines) and now >= min(deadlines)
-            if service.moves or overdue or polls[server].empty >= EMPTY_POLLS:
+            if service.moves or overdue or (self.is_idle(virtual, server) and not left.closed):
                 cut = overdue and not empty
                 effects.append(Drained(virtual, server, drains[0][1], left, cut))
                 for subject, order in drains:

@@ -28,10 +28,15 @@ def reports_of(view: ClusterView) -> dict[str, NodeReport]:
     for node in view.nodes:
         if node.view is not None and node.view.director is not None:
             services = node.view.director.virtual_servers
+            orders = node.view.director.orders or ()
+            out = {
+                order.subject for order in orders if order.override and not order.override.weight
+            }
             servers = {
                 (name, server): up
                 for name, service in services.items()
                 for server, up in service.servers.items()
+                if out.isdisjoint({(name, server), (name, "")})
             }
             found[node.name] = NodeReport(node.view.configuration, servers)
     return found

@@ -76,7 +76,6 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.system.heap import share_one_heap
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.access import DenyResult
 from lvskeeper.observe.views.director import HandoverProgressView, IpvsProcessView, OverridesView
 from lvskeeper.observe.views.nodes import DirectorHealth
 
@@ -203,8 +202,7 @@ class DirectorRole:
             case MergeOverrides():
                 view = await self._adopt_overrides(request.question)
             case Deny() | MergeDenials():
-                denials = await reconciler.access.execute(request.question, request.by)
-                view = DenyResult(denials, not_stored=reconciler.access.not_stored)
+                view = await reconciler.access.execute(request.question, request.by)
             case GetNode():
                 view = await self._describe_node(now)
             case GetServed():
@@ -274,7 +272,10 @@ class DirectorRole:
     async def _hand_over(self, request: OrderHandover, by: str) -> HandoverProgressView:
         """Execute *request*; return when the kernel has it. Raises :class:`RequestError`."""
         handover = self._reconciler.handover
-        await (handover.cancel(by) if request.cancel else handover.begin(by, request.reason))
+        if not request.cancel:
+            await handover.begin(by, request.reason)
+        elif handover.in_force or not request.if_needed:
+            await handover.cancel(by)
         return await handover.progress()
 
     async def _override(self, request: Override, by: str) -> OverridesView:
@@ -282,9 +283,9 @@ class DirectorRole:
         overrides, virtual_servers = self._reconciler.overrides, self._reconciler.virtual_servers
         async with self._changing_orders() as changed:
             now = asyncio.get_running_loop().time()
-            subjects = overrides.order(request, list(virtual_servers), now, by)
+            subjects, has_changed = overrides.order(request, list(virtual_servers), now, by)
             changed.update(subject.virtual for subject in subjects)
-        return await overrides.view(subjects, virtual_servers, now)
+        return replace(await overrides.view(subjects, virtual_servers, now), changed=has_changed)
 
     async def _adopt_overrides(self, request: MergeOverrides) -> int:
         """Merge the orders of *request*; return how many virtual servers have changed.

@@ -218,8 +218,16 @@ class Upkeep:
     async def _poll_overrides(self) -> None:
         reconciler = self._reconciler
         overrides = reconciler.overrides
-        count = partial(overrides.count_peer_connections, reconciler.spec, reconciler.client)
-        await reconciler.retrying.guarded("connections from the peer", count)
+        if overrides.book.entries:
+            await reconciler.retrying.guarded("addresses for drains", reconciler.host.refresh)
+        count = partial(
+            overrides.counts.read,
+            overrides.book,
+            reconciler.spec,
+            reconciler.client,
+            reconciler.host.has,
+        )
+        await reconciler.retrying.guarded("connections of drains", count)
         async with reconciler.changing:
             now = asyncio.get_running_loop().time()
             changed = await overrides.poll(reconciler.virtual_servers, reconciler.client, now)

@@ -88,6 +88,12 @@ class Override(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True
     force: bool = False
     """Do it even if no server remains for new connections."""
     reason: str = ""
+    more_servers: tuple[str, ...] = ()
+    """Further real servers; if one is refused, all are."""
+    if_needed: bool = False
+    """It is no error if a configured subject has no override to remove."""
+    dry_run: bool = False
+    """Change nothing; only name the subjects, and say whether any would change."""
 
 
 @final
@@ -100,6 +106,8 @@ class Deny(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
     lift: bool = False
     force: bool = False
     """Accept a very large network."""
+    if_needed: bool = False
+    """It is no error if there is no order to lift."""
 
 
 @final
@@ -136,6 +144,8 @@ class OrderHandover(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields
     """Names of VRRP instances and sync groups; empty for all."""
     force: bool = False
     """Do it although the peer is not known to be ready."""
+    if_needed: bool = False
+    """It is no error if there is nothing to cancel."""
 
 
 @final

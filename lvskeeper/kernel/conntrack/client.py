@@ -280,14 +280,14 @@ class ConntrackClient:
             refuse("connections", error)
 
     def served_by(self, address: Address) -> Iterator[Tracked]:
-        """Yield the entries whose replies come from *address*; see :meth:`count`."""
+        """Yield the open entries whose replies come from *address*; see :meth:`count`."""
         sequence, family = self._channel.sequence(), Family.of(address)
         try:
             for found in self._entries(
                 _search_source(address, family, sequence), sequence, address
             ):
                 server, _, _ = ends_of(found.get(TUPLE_REPLY, b""), family)
-                if server.address == address:
+                if server.address == address and not has_ended(found):
                     _, destination, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
                     timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
                     yield Tracked(protocol, destination, server, timeout)

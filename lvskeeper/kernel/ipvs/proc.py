@@ -149,6 +149,27 @@ def servers_of_entries(protocol: Protocol) -> dict[tuple[DestKey, DestKey], Dest
     }
 
 
+def unclosed_entries(
+    servers: Iterable[Address], seconds: float
+) -> list[tuple[str, ListedConnection]] | None:
+    """Return the entries of *servers* with their states, unless both ends have closed them.
+
+    Returns ``None`` if there are too many for *seconds*, and for the format of FULLNAT kernels.
+    """
+    wanted = {_written(DestKey(address, 0)).split()[0].encode() for address in servers}
+    began, found = time.monotonic(), []
+    lines = map(bytes.split, connection_lines(seconds, WITH_ORIGIN))
+    if next(lines, [])[5:6] != [b"DestIP"]:
+        return None
+    for words in lines:
+        if words[5] in wanted and words[7] not in {b"TIME_WAIT", b"CLOSE"} and words[2] != b"0000":
+            ends = _read_end(*words[1:3]), _read_end(*words[3:5]), _read_end(*words[5:7])
+            protocol, is_synced = Protocol[words[0].decode()], words[8] == b"SYNC"
+            entry = ListedConnection(protocol, *ends, int(words[9]), is_synced)
+            found.append((words[7].decode(), entry))
+    return found if time.monotonic() - began < seconds else None
+
+
 def _read_end(address: bytes, port: bytes) -> DestKey:
     return DestKey(Address(bytes.fromhex(address.replace(b":", b"").decode())), int(port, 16))
 

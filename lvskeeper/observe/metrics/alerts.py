@@ -44,6 +44,15 @@ _INSTANCES: Final = (
     f"max by ({_PAIR}, vrid, family) (count by (instance, {_PAIR}, vrid, family) "
     "(lvskeeper_vrrp_info))"
 )
+_UNLESS_ORDERED: Final = (
+    "unless on (job, instance, virtual_server, real_server) "
+    'lvskeeper_real_server_order_age_seconds{weight="0"}'
+)
+_REBOOTING: Final = (
+    "(max_over_time(lvskeeper_vrrp_handover_age_seconds[10m]) "
+    "unless on (job, instance) lvskeeper_info)"
+)
+"""A director that has gone during a handover, less than 10 minutes ago."""
 
 ALERTS: Final = (
     Alert(
@@ -64,7 +73,10 @@ ALERTS: Final = (
         "Check `systemctl status lvskeeper` on each director, and the way from Prometheus.",
     ),
     Alert(
-        "LvskeeperProblem", _unnamed(is_harmless=False), "2m", "warning",
+        "LvskeeperProblem",
+        f"{_unnamed(is_harmless=False)} unless "
+        f'(lvskeeper_problems{{kind="{ProblemKind.PEER_SILENT.label}"}} '
+        f"and on ({_PAIR}) {_REBOOTING})", "2m", "warning",
         "A director has a problem: {{ $labels.kind }}.",
         "Run `lvskeeper status` there: it begins with the cause and the next step.",
     ),
@@ -76,11 +88,11 @@ ALERTS: Final = (
     Alert(
         "LvskeeperGone",
         # Any target that exported lvskeeper_info in the last day counts, whatever its job's name.
-        'absent(lvskeeper_info) or up{job=~".*lvskeeper.*"} == 0 or '
+        'absent(lvskeeper_info) or (up{job=~".*lvskeeper.*"} == 0 or '
         "(up == 0 and on (job, instance) max_over_time(lvskeeper_info[1d])) or "
         # With the textfile collector, the target stays up.
         "(up and on (job, instance) max_over_time(lvskeeper_info[1d]) "
-        "unless on (job, instance) lvskeeper_info)", "1m",
+        f"unless on (job, instance) lvskeeper_info)) unless on (job, instance) {_REBOOTING}", "1m",
         "warning", "lvskeeper does not respond to Prometheus.",
         "Check `systemctl status lvskeeper` and `journalctl -u lvskeeper`.",
     ),
@@ -194,13 +206,15 @@ ALERTS: Final = (
         "Run `lvskeeper doctor`: often a firewall on the director drops the replies.",
     ),
     Alert(
-        "LvskeeperRealServerSilent", "lvskeeper_real_server_silent == 1", "2m", "warning",
+        "LvskeeperRealServerSilent",
+        f"lvskeeper_real_server_silent == 1 {_UNLESS_ORDERED}", "2m", "warning",
         "Clients of real server {{ $labels.real_server }} of {{ $labels.virtual_server }} get no "
         "reply.",
         "Run `lvskeeper explain rs NAME`, and look at the firewall and the routes of the server.",
     ),
     Alert(
-        "LvskeeperRealServerSuspect", "lvskeeper_real_server_suspect == 1", "2m", "warning",
+        "LvskeeperRealServerSuspect",
+        f"lvskeeper_real_server_suspect == 1 {_UNLESS_ORDERED}", "2m", "warning",
         "Real server {{ $labels.real_server }} of {{ $labels.virtual_server }} accepts no "
         "connections, although its checks pass.",
         "Run `lvskeeper explain rs NAME`, and add a check of the port that clients use.",
@@ -211,9 +225,15 @@ ALERTS: Final = (
         "Run `lvskeeper explain vs NAME` to see which real servers are down.",
     ),
     Alert(
-        "LvskeeperRealServerDown", "lvskeeper_real_server_up == 0", "2m", "warning",
+        "LvskeeperRealServerDown",
+        f"lvskeeper_real_server_up == 0 {_UNLESS_ORDERED}", "2m", "warning",
         "Real server {{ $labels.real_server }} of {{ $labels.virtual_server }} is down.",
         "Run `lvskeeper explain rs NAME` to see which check fails, and why.",
+    ),
+    Alert(
+        "LvskeeperNoSpare", f'lvskeeper_problems{{kind="{ProblemKind.NO_SPARE.label}"}}', "15m",
+        "warning", "Virtual server {{ $labels.subject }} has no spare real server.",
+        "Finish the maintenance; `lvskeeper status overrides` shows who has begun it.",
     ),
     Alert(
         "LvskeeperProbesBroken", 'increase(lvskeeper_probes_total{result="broken"}[5m]) > 0',
@@ -257,7 +277,8 @@ ALERTS: Final = (
         "Run `lvskeeper status --cluster` to see which nodes differ, and in what.",
     ),
     Alert(
-        "LvskeeperStateNotCarried", "lvskeeper_state_sync_keeps == 0", "2m", "warning",
+        "LvskeeperStateNotCarried",
+        f"lvskeeper_state_sync_keeps == 0 unless on ({_PAIR}) {_REBOOTING}", "2m", "warning",
         "A fail-over now would cut connections.", "Run `lvskeeper status sync` to see why.",
     ),
 )  # fmt: skip

@@ -93,6 +93,13 @@ def _failing(facts: Facts) -> Iterable[Sample]:
                 yield (virtual.name, server.name, check.name, phase), 1.0
 
 
+def _orders(facts: Facts) -> Iterable[Sample]:
+    for virtual in _virtuals(facts):
+        for server in virtual.servers:
+            if (order := server.override) is not None:
+                yield (virtual.name, server.name, order.kind, str(order.weight)), order.age
+
+
 def _addresses(facts: Facts) -> Iterable[Sample]:
     for virtual in _virtuals(facts):
         for address, device in placed_addresses(virtual):
@@ -261,6 +268,13 @@ SERVICE_METRICS: Final = (
         "serving",
         "1 if the real server receives new connections, otherwise 0.",
         lambda server: server.serving,
+    ),
+    Metric(
+        "lvskeeper_real_server_order_age_seconds",
+        "Seconds since an operator's `drain`, `disable` or `weight`; absent without an order. "
+        "`weight` is 0 if the order keeps new clients away.",
+        ("virtual_server", "real_server", "order", "weight"),
+        _orders,
     ),
     _server(
         "silent",

@@ -16,7 +16,7 @@ _NEEDS_GATEWAY: Final = (
 def causes(virtual: VirtualView) -> Iterator[str]:
     """Yield a sentence for each cause."""
     yield from (f"the kernel refuses: {text}" for text in virtual.refused)
-    silent = [server for server in virtual.servers if server.silent]
+    silent = [server for server in virtual.servers if server.silent and not server.is_taken_out]
     for reason in dict.fromkeys(server.silent for server in silent):
         names = in_words([server.name for server in silent if server.silent == reason])
         has_nat = any(server.forward == "NAT" for server in silent)
@@ -33,7 +33,7 @@ def causes(virtual: VirtualView) -> Iterator[str]:
     serving = [server for server in virtual.servers if server.serving]
     if serving and all(_is_full(server, len(virtual.services)) for server in serving):
         yield ("no real server accepts new connections: each has reached its `uthreshold`")
-    down = [server.name for server in virtual.servers if not server.up]
+    down = [server.name for server in virtual.servers if not (server.up or server.is_taken_out)]
     if down and virtual.sticks:
         yield (
             f"UDP clients of {in_words(down)} stay on a server that is down until they pause; "

@@ -153,6 +153,10 @@ class ProblemKind(_Facts, Enum):
         "If these are real clients, raise the rate of `syn_proxy above`.",
     )  # fmt: skip
     SERVER_DOWN = Cost.RISK, _OTHERS, _SERVER, "RealServerDown"
+    NO_SPARE = (
+        Cost.RISK, "Clients are served, but the failure of one more real server ends that.",
+        "Finish the maintenance, and run `lvskeeper undrain` for that server.", "NoSpare",
+    )  # fmt: skip
     SERVER_SUSPECT = Cost.RISK, _OTHERS, _SERVER, "RealServerSuspect"
     CHECKS_LATE = Cost.RISK, "A failed server keeps getting clients for longer.", _LOG
     PORTS_RUN_OUT = (

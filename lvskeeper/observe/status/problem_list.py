@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator
+from shlex import join, quote
 from typing import Final, final
 
 from msgspec import Struct
@@ -42,6 +43,8 @@ OFTEN: Final = 3
 """This many restarts indicate a persistent problem."""
 MAX_OUTPUT: Final = 120
 """Characters of a script's output in a problem."""
+MAX_NAMED: Final = 8
+"""Real servers in a proposed command."""
 NEARLY_FULL: Final = 0.8
 """Share of the conntrack table."""
 
@@ -393,10 +396,13 @@ def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[Prob
                 f"{name} {words}",
                 _why_not_up(virtual),
                 virtual_age(virtual),
-                remedy=f"To end that, run `lvskeeper enable {name}`." if virtual.override else "",
+                remedy=_order_to_end(virtual),
                 is_idle=not _gets_clients(virtual, snapshot),
                 is_ordered=virtual.override is not None,
             )
+        elif out := _missing_spares(virtual):
+            cause = f"{in_words(out)}: under an order, and down"
+            yield ProblemEntry(Kind.NO_SPARE, name, f"{name} has no spare server", cause)
         if virtual.silent and virtual.state != "down":
             text, is_idle = (
                 f"no client of {name} gets a reply",
@@ -409,6 +415,29 @@ def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[Prob
             yield ProblemEntry(Kind.SYN_FLOOD, name, text, cause, cookies.for_seconds)
         for cause in causes(virtual):
             yield ProblemEntry(Kind.SERVICE_IN_DOUBT, name, f"{name}: {cause}")
+
+
+def _order_to_end(virtual: VirtualView) -> str:
+    """Return the next step if an order keeps a healthy server from *virtual*, which is not up."""
+    if virtual.override:
+        return f"To end that, run `lvskeeper enable {quote(virtual.name)}`."
+    names = [
+        server.name
+        for server in virtual.servers
+        if server.up and server.override and server.override.weight < server.configured
+    ]
+    if not names or virtual.blocked:
+        return ""
+    command = join(["lvskeeper", "undrain", *names[:MAX_NAMED], "--vs", virtual.name])
+    return f"An order keeps clients from a healthy server. To end it, run `{command}`."
+
+
+def _missing_spares(virtual: VirtualView) -> list[str]:
+    """Return the servers in maintenance, if one more failure would leave too few others."""
+    weights = sorted(server.configured for server in virtual.servers if server.up)
+    if sum(weights[:-1]) >= max(1, virtual.lose_below):
+        return []
+    return [server.name for server in virtual.servers if server.is_taken_out and not server.up]
 
 
 def _why_not_up(virtual: VirtualView) -> str:
@@ -428,7 +457,7 @@ def _of_servers(virtuals: list[VirtualView]) -> Iterator[ProblemEntry]:
         (virtual, server)
         for virtual in virtuals
         for server in virtual.servers
-        if server.suspect or not server.up
+        if (server.suspect or not server.up) and not server.is_taken_out
     ]
     # A server that fails in many services for one reason is one problem.
     services = Counter((server.name, _why(server)) for _, server in failing)

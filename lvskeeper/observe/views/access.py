@@ -49,3 +49,5 @@ class DenyResult(Struct, frozen=True):
     """The other nodes, each with the reason why it lacks the order; empty if it has it."""
     not_stored: str = ""
     """Why the orders could not be stored; they are in force regardless."""
+    changed: bool = True
+    """False if this director already was in the ordered state."""

@@ -70,6 +70,8 @@ class OverrideView(Struct, frozen=True):
     reason: str
     drained_age: float | None = None
     """Seconds since its last connection ended, if the current IPVS process saw that."""
+    is_elsewhere: bool = False
+    """Whether this machine lacks the virtual address, so that it counts only old entries."""
 
     @property
     def state_age(self) -> float | None:
@@ -104,6 +106,10 @@ class OverridesView(Struct, frozen=True):
     """Why the orders could not be stored; they are in force regardless."""
     until_reboot: bool = False
     """Whether the daemon has no state directory, so that a reboot ends the orders."""
+    changed: bool = True
+    """After an order: false if this director already was in the ordered state."""
+    subjects: tuple[tuple[str, str], ...] = ()
+    """After an order: each virtual server and real server that it names."""
 
 
 @final
@@ -232,6 +238,11 @@ class ServerView(Struct, frozen=True, gc=False):
     def suspect(self) -> bool:
         """Whether it has weight 0 because it fails its probes."""
         return self.redispatch is not None and self.redispatch.suspect
+
+    @property
+    def is_taken_out(self) -> bool:
+        """Whether an order keeps new clients away from it."""
+        return self.override is not None and not self.override.weight
 
     @property
     def failing(self) -> Iterator[CheckView]:

@@ -199,3 +199,22 @@ def test_an_order_of_this_boot_ignores_the_time_of_day() -> None:
     it.follow_clock(1e9, 10.0)
     assert it.on_time(10.0) == []
     assert not it.ended
+
+
+def polled(*polls):
+    """Return after each poll whether the server is idle, and whether it leaves the table."""
+    server = DestKey(bytes(4), 80)
+    book = Book({Subject("web", server): Order(Kind.DRAIN, 0)})
+    ends = (book.on_left("web", Service(), {server: left}, now) for now, left in polls)
+    return [(book.is_idle("web", server), bool(end)) for end in ends]
+
+
+def test_an_idle_server_stays_in_the_table_for_its_closed_connections():
+    closed = Left(0, closed=3)
+    assert polled((1, closed), (2, closed), (3, Left(0)))[1:] == [(True, False), (True, True)]
+
+
+def test_entries_of_unknown_state_count_as_closed_while_no_packet_passes():
+    polls = ((0, 7), (9, 8), (17, 8), (18, 8), (19, 8), (20, 8), (21, 9))
+    found = polled(*((now, Left(3, packets=packets)) for now, packets in polls))
+    assert found == [(False, False)] * 5 + [(True, False), (False, False)]

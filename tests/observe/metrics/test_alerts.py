@@ -203,6 +203,7 @@ CAUSES = {
     "RealServerSuspect": (REAL, {"real_server_suspect": (OFF, ON)}),
     "QuorumLost": (VIRTUAL, {"virtual_server_quorum": (ON, OFF)}),
     "RealServerDown": (REAL, {"real_server_up": ("1x77 0x3", OFF)}),
+    "NoSpare": ('subject="web"', {'problems{kind="no_spare"': ("_x30 1x50", ON)}),
     "ProbesBroken": ('kind="TCP_CHECK"', {'probes_total{result="broken"': (STILL, RISING)}),
     "KernelRefuses": (VIRTUAL, {"virtual_server_refused": (OFF, ON)}),
     "SettingRefused": ("", {"kernel_refusals": (OFF, ON)}),
@@ -251,7 +252,7 @@ def scraped(**directors) -> list[dict[str, str]]:
         for line in ("up 1", *text.splitlines()):
             if found := re.fullmatch(r"(\w+)(?:\{(.*)\})? (\S+)", line):
                 labels = ", ".join(filter(None, (f'job="lb", instance="{name}"', found[2])))
-                series.append({"series": f"{found[1]}{{{labels}}}", "values": f"{found[3]}x20"})
+                series.append({"series": f"{found[1]}{{{labels}}}", "values": f"{found[3]}x64"})
     return series
 
 
@@ -269,10 +270,11 @@ def test_a_problem_is_critical_only_if_clients_are_not_served(kind, tmp_path):
     peer = after(made.follows) if snapshot.router.instances[0].held else after()
     general = "MonitoringFails" if kind.cost is Cost.NONE else "Problem"
     severity = "info" if kind.cost is Cost.NONE else "warning"
+    when = {"eval_time": "16m"} if kind is ProblemKind.NO_SPARE else {}  # after a deployment's time
     check_rules(
         tmp_path,
         scraped(sick=snapshot, peer=peer),
-        is_firing(f'alertname="Lvskeeper{kind.alert or general}", severity="{severity}"'),
+        is_firing(f'alertname="Lvskeeper{kind.alert or general}", severity="{severity}"') | when,
         is_firing('severity="critical"', expected=kind.cost is Cost.OUTAGE),
         is_firing('instance="peer"', expected=False),
         kind="promql_expr_test",
@@ -284,6 +286,36 @@ def test_what_the_peer_covers_is_no_outage_until_it_fails_there_too(tmp_path):
     for master, is_outage in ((after(), False), (after(made.all_servers_fail), True)):
         critical = is_firing('severity="critical"', expected=is_outage)
         check_rules(tmp_path, scraped(a=master, b=backup), critical, kind="promql_expr_test")
+
+
+def test_a_server_that_an_order_has_taken_out_raises_no_alert(tmp_path):
+    names = [f'lvskeeper_real_server_up{{real_server="{name}"}}' for name in "abc"]
+    names += (
+        f'lvskeeper_real_server_order_age_seconds{{real_server="{name}", weight="{weight}"}}'
+        for name, weight in (("a", 0), ("b", 5))
+    )
+    series = [{"series": name, "values": "0x15"} for name in names]
+    down = firing("LvskeeperRealServerDown", "real_server", "b", "c")
+    check_rules(tmp_path, series, down, kind="promql_expr_test")
+
+
+@pytest.mark.parametrize(("gone", "early"), [("a", ()), ("b", ("lb",))])
+def test_only_the_reboot_of_a_handed_over_director_is_excused_for_a_while(tmp_path, gone, early):
+    other, ends = "ab".replace(gone, ""), "1x1 stale"
+    series = [
+        {"series": f'{name}{{job="lb", instance="{host}"{labels}}}', "values": values}
+        for name, host, labels, values in (
+            ("lvskeeper_vrrp_handover_age_seconds", "a", "", ends if gone == "a" else "1x60"),
+            ("lvskeeper_info", gone, "", ends),
+            ("up", gone, "", "1x1 0x60"),
+            ("lvskeeper_info", other, "", "1x60"),
+            ("lvskeeper_state_sync_keeps", other, "", "1x1 0x60"),
+            ("lvskeeper_problems", other, ', kind="peer_silent"', "_ _ 1x60"),
+        )
+    ]
+    for name in ("LvskeeperGone", "LvskeeperProblem", "LvskeeperStateNotCarried"):
+        late = firing(name, "job", "lb") | {"eval_time": "13m"}
+        check_rules(tmp_path, series, firing(name, "job", *early), late, kind="promql_expr_test")
 
 
 def check_rules(

@@ -21,6 +21,7 @@ SERVERS = "198.51.100.1:8080", "198.51.100.2:8080"
 VIPS = "192.0.2.100", "192.0.2.101"
 PLAIN = SITE.replace("  quorum 2\n  hysteresis 1\n  sorry_server 198.51.100.9 8080\n", "")
 IMPAIRING = PLAIN.replace("weight -60", "weight impaired")
+DRAINED = ipvs.OverrideView("drain", "drained", 0, 60, None, None, 0, 0, "", "root", "")
 
 
 def after(*steps, text=PLAIN):
@@ -196,6 +197,7 @@ def cases():
             master, cookies=ipvs.CookiesView(on=True, for_seconds=5, answered=9, above=1000)
         ),
         Kind.SERVER_DOWN: after(server_fails),
+        Kind.NO_SPARE: with_server(after(server_fails), override=DRAINED),
         Kind.SERVER_SUSPECT: with_server(
             master, redispatch=ipvs.RedispatchView(suspect=True, failure="refused", for_seconds=3)
         ),

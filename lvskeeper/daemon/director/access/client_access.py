@@ -31,7 +31,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import NotStoredError, OperatorError
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.views.access import AccessView, DenialView
+from lvskeeper.observe.views.access import AccessView, DenialView, DenyResult
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_duration
@@ -134,13 +134,13 @@ class ClientAccess(Component):
     async def close(self) -> None:
         self._table.close()
 
-    async def execute(self, request: Deny | MergeDenials, by: str) -> tuple[DenialView, ...]:
+    async def execute(self, request: Deny | MergeDenials, by: str) -> DenyResult:
         """Execute *request*, and return the resulting orders. Raises :class:`RequestError`."""
         async with self._lock:
             now = time.time()
             if isinstance(request, MergeDenials):
                 await self._adopt(request.denials, now)
-                return ()
+                return DenyResult(())
             names = dict.fromkeys(self._checked(text, request) for text in request.networks)
             if not request.lift and len(self._holding.keys() | names) > MAX_ORDERS:
                 hint = "Put long lists into a file, and name it with `deny file`."
@@ -153,12 +153,15 @@ class ClientAccess(Component):
                 )
                 for name in names
             ]
+            before = self._terms()
             await self._adopt(
                 [denial for denial in orders if not self.denials.outlasts(denial, now)], now
             )
-            return tuple(
-                _view(self.denials.orders.get(order.network, order), now) for order in orders
-            )
+            views = (_view(self.denials.orders.get(order.network, order), now) for order in orders)
+            return DenyResult(tuple(views), {}, self.not_stored, self._terms() != before)
+
+    def _terms(self) -> set[tuple[str, float, str]]:
+        return {(name, order.end, order.reason) for name, order in self._holding.items()}
 
     @override
     async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
@@ -172,7 +175,7 @@ class ClientAccess(Component):
         except ValueError as error:
             raise RequestError("bad_request", str(error)) from None
         network = ip_network(name)
-        if request.lift and not request.reason and name not in self._holding:
+        if request.lift and not (request.reason or request.if_needed) and name not in self._holding:
             hint = "`lvskeeper status denials` lists the orders; name one as it stands there."
             raise RequestError("not_found", f"no order denies {name}", hint)
         if not (request.lift or request.force) and network.prefixlen < WIDEST[network.version]:

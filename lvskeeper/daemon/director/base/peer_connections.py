@@ -35,7 +35,7 @@ def count_tracked(
                     number
                     for (protocol, requested, port), number in entries[server.address].items()
                     if port == (server.port or requested.port)
-                    and any(_belongs_to(key, protocol, requested) for key in virtual.keys)
+                    and any(belongs_to(key, protocol, requested) for key in virtual.keys)
                 )
     return found
 
@@ -49,7 +49,8 @@ def _tally(entries: Iterable[Tracked], silent: range) -> Counter[tuple[int, Dest
     )
 
 
-def _belongs_to(key: ServiceKey, protocol: int, requested: DestKey) -> bool:
+def belongs_to(key: ServiceKey, protocol: int, requested: DestKey) -> bool:
+    """Return whether a connection to *requested* may belong to the service *key*."""
     if key.fwmark:
         return True  # the entry does not show the mark of its packets
     return (key.protocol, key.address) == (protocol, requested.address) and key.port in {

@@ -1,7 +1,10 @@
 """Validates an operator's order, and finds the configured servers that it names."""
 
 from collections.abc import Collection, Iterable, Iterator
+from itertools import chain
 from typing import Final
+
+from msgspec.structs import replace
 
 from lvskeeper.core.ipvs.overrides import Kind, Order, Stamp, Subject
 from lvskeeper.core.ipvs.types import DestKey
@@ -39,15 +42,54 @@ def check(request: Override) -> None:
         raise RequestError("bad_request", f"{request.action} needs the name of a virtual server")
 
 
-def select(
-    request: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
+def select(request: Override, virtual_servers: Collection[VirtualServerState]) -> list[Subject]:
+    """Return the subjects that *request* names. Raises :class:`RequestError` for an unknown one."""
+    found = (_configured(part, virtual_servers) for part in _for_each_server(request))
+    return [*dict.fromkeys(chain.from_iterable(found))]
+
+
+def select_ordered(
+    request: Override, virtual_servers: Collection[VirtualServerState], held: Collection[Subject]
 ) -> list[Subject]:
-    """Return the subjects that *request* names. Raises :class:`RequestError` if there are none."""
+    """Return the subjects for which *request* lifts any order; raise as :func:`select` does."""
+    configured = {virtual.spec.name: spec_names(virtual) for virtual in virtual_servers}
+    names = {name: configured.get(name) or names_of(name) for name, _ in held}
+    known = configured | names if request.if_needed else names
+    if unknown := first_unknown(request.virtual_servers, [*known.values()]):
+        raise RequestError("not_found", f"there is nothing to undo for {unknown}")
+    subjects, whole = [], request.action == "enable"
+    for part in _for_each_server(request):
+        address, port = (None, None) if whole else parse_server(part.server)
+        found = [
+            subject
+            for subject in held
+            if (subject.server is None) is whole
+            and is_named(names[subject.virtual], request.virtual_servers)
+            and (subject.server is None or subject.server.address == address)
+            and (port is None or subject.server is None or subject.server.port in (port, 0))
+        ]
+        try:
+            present = _configured(part, virtual_servers)
+        except RequestError:
+            present = []  # an order outlasts its server
+        if not (found or (present and request.if_needed)):
+            what = ", ".join(request.virtual_servers) if whole else part.server
+            hint = "It has no order. With --if-needed, that is no error." if present else ""
+            raise RequestError("not_found", f"there is nothing to undo for {what}", hint)
+        subjects += found + present if request.if_needed else found
+    return [*dict.fromkeys(subjects)]
+
+
+def _for_each_server(request: Override) -> Iterator[Override]:
+    return (replace(request, server=name) for name in (request.server, *request.more_servers))
+
+
+def _configured(request: Override, virtual_servers: Iterable[VirtualServerState]) -> list[Subject]:
     wanted = request.virtual_servers
     named = [virtual for virtual in virtual_servers if is_named(spec_names(virtual), wanted)]
     if unknown := first_unknown(wanted, [*map(spec_names, named)]):
         raise RequestError("not_found", f"there is no virtual server {unknown}")
-    if whole:
+    if request.action in ("disable", "enable"):
         return [Subject(virtual.spec.name) for virtual in named]
     address, port = parse_server(request.server)
     found = [

@@ -2,11 +2,10 @@
 
 import asyncio
 import contextlib
-import errno
 import os
 import time
-from collections import Counter, deque
-from collections.abc import Collection, Iterable, Mapping
+from collections import deque
+from collections.abc import Collection, Iterable
 from math import inf
 from pathlib import Path
 from typing import Final, assert_never, final
@@ -25,16 +24,14 @@ from lvskeeper.core.ipvs.overrides import (
     Subject,
 )
 from lvskeeper.core.ipvs.types import DestKey, Protocol
-from lvskeeper.daemon.director.base.desired_ipvs import names_in_kernel, server_key
-from lvskeeper.daemon.director.base.peer_connections import count_tracked
+from lvskeeper.daemon.director.base.desired_ipvs import server_key
+from lvskeeper.daemon.director.services.drain_counts import DrainCounts
 from lvskeeper.daemon.director.services.override_file import OverrideFile, boot_time
 from lvskeeper.daemon.director.services.override_selection import (
     check,
-    is_named,
-    parse_server,
     read_shared,
     select,
-    spec_names,
+    select_ordered,
 )
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
 from lvskeeper.daemon.ipc.requests import Override, RequestError
@@ -43,13 +40,11 @@ from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
-from lvskeeper.kernel.netlink.channel import NetlinkError
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.virtual_names import first_unknown, names_of
 from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView
 from lvskeeper.observe.views.nodes import SharedOrder
 from lvskeeper.units import escape_controls, format_count, format_duration
@@ -79,15 +74,15 @@ class Overrides:
         self._not_stored = ""
         self._until_reboot: Final = state_dir is None
         self._node = os.uname().nodename
-        self._tracked: Mapping[Subject, int] | None = None
-        """Connections of draining servers in conntrack; ``None`` if IPVS knows all connections."""
+        self.counts: Final = DrainCounts()
         self._drain_ends: dict[tuple[str, DestKey], float] = {}
         self._finished_drains: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
         self._conntrack = ConntrackClient()
 
     def close(self) -> None:
-        """Close the connection to conntrack."""
+        """Close the connection to conntrack, and restore what drains have changed."""
         self._conntrack.close()
+        self.counts.close()
 
     def order(
         self,
@@ -95,27 +90,27 @@ class Overrides:
         virtual_servers: Collection[VirtualServerState],
         now: float,
         by: str,
-    ) -> list[Subject]:
-        """Add or lift the order in *request*; return its subjects.
+    ) -> tuple[list[Subject], bool]:
+        """Add or lift the order in *request*; return its subjects, and whether any has changed.
 
         The order is not yet in the kernel or in the files: call :meth:`save`. Raises
         :class:`RequestError` if a subject does not exist, or if no server would be left to serve.
         Nothing has changed then.
         """
         check(request)
-        before = Book(self.book.entries, self.book.ended, self.book.lapsed)
-        try:
-            subjects, reported = self._apply_request(request, virtual_servers, now, by)
-        except RequestError:
-            self.book.restore(before)
-            raise
-        self._unsaved = True
-        for event in reported:
-            self._emit(event)
-        return subjects
+        # A copy shows each refusal first.
+        trial = Book(self.book.entries, self.book.ended, self.book.lapsed)
+        subjects, reported = self._apply_request(trial, request, virtual_servers, now, by)
+        if not request.dry_run:
+            self._apply_request(self.book, request, virtual_servers, now, by)
+            self._unsaved = True
+            for event in reported:
+                self._emit(event)
+        return subjects, bool(reported)
 
     def _apply_request(
         self,
+        book: Book,
         request: Override,
         virtual_servers: Collection[VirtualServerState],
         now: float,
@@ -125,7 +120,7 @@ class Overrides:
         match request.action:
             case "drain" | "weight" | "disable":
                 whole = request.action == "disable"
-                subjects = select(request, virtual_servers, whole=whole)
+                subjects = select(request, virtual_servers)
                 if not request.force and not whole:
                     self._refuse_emptiness(request, subjects, virtual_servers)
                 kind = Kind(request.action)
@@ -138,12 +133,12 @@ class Overrides:
                     by,
                     escape_controls(request.reason),
                 )
-                return subjects, self._give(subjects, order)
+                return subjects, self._give(book, subjects, order)
             case "undrain" | "enable":
-                subjects = self._ordered(request, virtual_servers, whole=request.action == "enable")
+                subjects = select_ordered(request, virtual_servers, book.entries)
                 why = f"lifted by {by}" if by else "lifted"
                 lifted = [
-                    (subject, self.book.lift(subject, self._stamp(subject))) for subject in subjects
+                    (subject, book.lift(subject, self._stamp(subject))) for subject in subjects
                 ]
                 return subjects, [_ended(of, held, why) for of, held in lifted if held]
             case _:
@@ -190,29 +185,6 @@ class Overrides:
             changed.add(subject.virtual)
         return changed
 
-    async def count_peer_connections(self, spec: DirectorSpec, client: IpvsClient) -> None:
-        """Count synced connections that IPVS lacks, for :meth:`poll`.
-
-        Raises :class:`OperatorError`.
-        """
-        self._tracked = {} if spec.state_sync and spec.state_sync.tracks else None
-        if self._tracked is None or not self.book.entries:
-            return
-        draining = [
-            (virtual, servers)
-            for virtual in spec.virtual_servers
-            if (servers := self.book.draining(virtual.name, map(server_key, virtual.real_servers)))
-        ]
-        if draining:
-            self._tracked = await asyncio.to_thread(count_tracked, draining, client.timeouts().tcp)
-
-    def _with_tracked(self, subject: Subject, left: Left) -> Left:
-        if self._tracked is None:
-            return left
-        # Take the maximum, not the sum: conntrack also has most of the connections of IPVS.
-        connections = max(left.connections, self._tracked.get(subject, 0))
-        return Left(connections, left.templates, complete=subject in self._tracked)
-
     def follow(self, spec: DirectorSpec, now: float) -> None:
         """Match the orders against *spec*, which now applies; :meth:`save` stores the result."""
         if not self.book.entries:
@@ -251,10 +223,7 @@ class Overrides:
             servers = virtual.spec.real_servers
             draining = self.book.draining(virtual.spec.name, map(server_key, servers))
             if draining:
-                found = {
-                    server: self._with_tracked(Subject(virtual.spec.name, server), left)
-                    for server, left in _left(virtual.spec, draining, client).items()
-                }
+                found = self.counts.left(virtual.spec, draining, client)
                 service = service_of(virtual.spec, kernel)
                 for effect in self.book.on_left(virtual.spec.name, service, found, now):
                     assert isinstance(effect, Drained)
@@ -304,7 +273,11 @@ class Overrides:
                 found.append(OrderView(*_names(subject), view, order.orphaned is not None))
             await time_slice.yield_if_used()
         return OverridesView(
-            now, tuple(found), not_stored=self._not_stored, until_reboot=self._until_reboot
+            now,
+            tuple(found),
+            subjects=() if subjects is None else tuple(map(_names, chosen)),
+            not_stored=self._not_stored,
+            until_reboot=self._until_reboot,
         )
 
     def view_of(self, virtual: VirtualServerSpec, now: float) -> OverrideView | None:
@@ -339,7 +312,8 @@ class Overrides:
         gone = self.book.orders_of(subject.virtual, servers).gone
         # Just after a start the servers of a virtual server are not known yet.
         unknown = virtual is None and not servers and order.orphaned is None
-        waits = order.drains and (unknown or not set(servers) <= gone)
+        are_done = (key in gone or self.book.is_idle(subject.virtual, key) for key in servers)
+        waits = order.drains and (unknown or not all(are_done))
         polls = [self.book.left(subject.virtual, server) for server in servers]
         seen = [left for left in polls if left is not None]
         left = Left(sum(part.connections for part in seen), sum(part.templates for part in seen))
@@ -362,22 +336,26 @@ class Overrides:
             self._author(order),
             order.reason,
             now - max(ends) if ends and min(ends) >= order.since else None,
+            subject.virtual in self.counts.elsewhere,
         )
 
     def _author(self, order: Order) -> str:
         node = order.stamp.node
         return order.by if node == self._node else f"{order.by or 'an unknown user'} on {node}"
 
-    def _give(self, subjects: list[Subject], order: Order) -> list[Event]:
+    def _give(self, book: Book, subjects: list[Subject], order: Order) -> list[Event]:
         """Add *order* for *subjects*; return the events to report."""
         reported = []
         for subject in subjects:
-            stamped = replace(order, stamp=self._stamp(subject))
+            new = order.after(old := book.entries.get(subject))
+            # A repetition gets a new stamp too, because a peer may have lifted the order unnoticed.
+            stamped = replace(new, stamp=self._stamp(subject))
             try:
-                self.book.give(subject, stamped)
+                book.give(subject, stamped)
             except ValueError as error:
                 raise RequestError("refused", str(error), "Lift some orders first.") from None
-            reported.append(self._given(subject, stamped, order.since))
+            if new is not old:
+                reported.append(self._given(subject, stamped, order.since))
         return reported
 
     def _given(self, subject: Subject, order: Order, now: float) -> Event:
@@ -389,33 +367,6 @@ class Overrides:
         return events.OverrideGiven(
             *_names(subject), kind, order.weight, lasts, deadline, by, order.reason
         )
-
-    def _ordered(
-        self, request: Override, virtual_servers: Iterable[VirtualServerState], *, whole: bool
-    ) -> list[Subject]:
-        """Return the subjects of the orders that *request* lifts."""
-        configured = {virtual.spec.name: spec_names(virtual) for virtual in virtual_servers}
-        held = {
-            name: configured.get(name) or names_of(name)
-            for name in {subject.virtual for subject in self.book.entries}
-        }
-        if unknown := first_unknown(request.virtual_servers, [*held.values()]):
-            raise RequestError("not_found", f"there is nothing to undo for {unknown}")
-        address, port = (None, None) if whole else parse_server(request.server)
-        found = [
-            subject
-            for subject in self.book.entries
-            if (subject.server is None) is whole
-            and is_named(held[subject.virtual], request.virtual_servers)
-            and (subject.server is None or subject.server.address == address)
-            and (port is None or subject.server is None or subject.server.port in (port, 0))
-        ]
-        if not found:
-            what = ", ".join(request.virtual_servers) if whole else request.server
-            raise RequestError(
-                "not_found", f"there is nothing to undo for {what or 'any virtual server'}"
-            )
-        return found
 
     def _refuse_emptiness(
         self,
@@ -513,34 +464,6 @@ def service_of(virtual: VirtualServerSpec, kernel: _Kernel) -> Service:
         moves=nodest == 1,
         sticks=nodest == 0,
     )
-
-
-def _left(
-    virtual: VirtualServerSpec, draining: Iterable[DestKey], client: IpvsClient
-) -> Mapping[DestKey, Left]:
-    """Return the remaining connections of draining servers, over all services of *virtual*.
-
-    The result is empty if the kernel does not answer.
-    """
-    connections: Counter[DestKey] = Counter()
-    templates: Counter[DestKey] = Counter()
-    servers = [*draining]
-    for key in virtual.keys:
-        try:
-            stats = client.stats(key)
-        except OperatorError as error:
-            cause = error.__cause__
-            if isinstance(cause, NetlinkError) and cause.number == errno.ESRCH:
-                continue  # the kernel refused the service, or it is being removed
-            return {}
-        found = {dest.key: dest for dest in stats.destinations}
-        names = names_in_kernel(virtual, key, found.keys())
-        for server in servers:
-            if server in names:
-                server_stats = found[names[server]]
-                connections[server] += server_stats.active + server_stats.inactive
-                templates[server] += server_stats.persistent
-    return {server: Left(connections[server], templates[server]) for server in servers}
 
 
 def _ended(subject: Subject, order: Order, why: str) -> Event:

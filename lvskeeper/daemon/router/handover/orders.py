@@ -132,7 +132,7 @@ class HandoverOrders(Component):
         """Begin or cancel a handover; raise :class:`RequestError` if that is refused."""
         notes: tuple[str, ...] = ()
         if request.cancel:
-            self._cancel(request.instances, by)
+            self._cancel(request.instances, by, if_needed=request.if_needed)
         else:
             masters = filter(self._instances.is_master, self._chosen(request.instances))
             doubts = await self._inquiry.doubts([*masters])
@@ -190,10 +190,12 @@ class HandoverOrders(Component):
             self._election.leave(keys)
         self._emit(events.VrrpHandoverBegan(in_words(names, shown=8), by, order.reason))
 
-    def _cancel(self, names: Collection[str], by: str) -> None:
+    def _cancel(self, names: Collection[str], by: str, *, if_needed: bool) -> None:
         runtimes = self._instances.runtimes
         ended = {runtimes[key].name for key in self._chosen(names) if key in self._order_of}
         if not ended and (names or not self._orders):
+            if if_needed:
+                return
             raise RequestError("not_found", "there is no handover to cancel")
         self._orders = {
             runtimes[key].name: order

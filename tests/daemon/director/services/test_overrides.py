@@ -20,7 +20,7 @@ from support.waiting import LIMIT
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.overrides import EMPTY_POLLS
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceFlag
-from lvskeeper.daemon.director.services import overrides
+from lvskeeper.daemon.director.services.drain_counts import DrainCounts
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.ipc.requests import GetSnapshot, ListOverrides, Override
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -62,13 +62,13 @@ async def here(kernel: FakeIpvs, tmp_path: Path) -> AsyncIterator[Site]:
 def record_looks(monkeypatch: pytest.MonkeyPatch) -> list[object]:
     """Return a list that grows whenever the director asks the kernel what a drain has left."""
     looks: list[object] = []
-    left = overrides._left
+    left = DrainCounts.left
 
     def recorded(*arguments):
         looks.append(arguments)
         return left(*arguments)
 
-    monkeypatch.setattr(overrides, "_left", recorded)
+    monkeypatch.setattr(DrainCounts, "left", recorded)
     return looks
 
 

@@ -1,0 +1,51 @@
+"""Whether a director is healthy, and serves or could take over."""
+
+from collections.abc import Collection, Iterator
+from typing import Final
+
+from lvskeeper.observe.status.problem_kinds import Cost
+from lvskeeper.observe.status.problem_kinds import ProblemKind as Kind
+from lvskeeper.observe.status.problem_list import list_problems
+from lvskeeper.observe.status.served import served_instances
+from lvskeeper.observe.views.director import IpvsProcessView
+from lvskeeper.observe.views.snapshot import Snapshot
+
+_NO_OBSTACLES: Final = frozenset({
+    Kind.SERVER_DOWN, Kind.SERVER_SUSPECT, Kind.NO_SPARE, Kind.SYN_FLOOD, Kind.SERVICE_IN_DOUBT,
+    Kind.PEER_SILENT, Kind.PEER_UNFIT, Kind.NODES_DIFFER, Kind.FILE_MISTAKE,
+})  # fmt: skip
+"""Problems of other machines, or with which this director serves as well as its peer."""
+
+
+def obstacles(snapshot: Snapshot, ignored: Collection[str] = ()) -> Iterator[str]:
+    """Yield why the director is not ready, apart from the *ignored* kinds of problems."""
+    for problem in list_problems(snapshot):
+        kind = problem.kind
+        is_harmless = kind in _NO_OBSTACLES or kind.cost is Cost.NONE or problem.is_ordered
+        if not (is_harmless or kind.label in ignored):
+            yield f"{': '.join(filter(None, (problem.text, problem.cause)))} [{kind.label}]"
+    router, director = snapshot.router, snapshot.director
+    instances = router.instances if router else ()
+    virtuals = director.virtual_servers if director else ()
+    if not (instances or virtuals) or snapshot.daemon.applied_age is None:
+        yield "it serves nothing yet"
+    if any(found.handover for found in instances) or (director and director.handover):
+        yield "it is handed over; `lvskeeper handover --cancel` ends that"
+    for served in served_instances(router) if router else ():
+        if not served.decided:
+            yield f"the election of instance {served.name} is not over: {served.why}"
+    for resource in (found for instance in instances for found in instance.resources):
+        if resource.state not in {"started", "stopped"}:
+            yield f"resource {resource.name} is {resource.state}"
+    if director is not None:
+        yield from _of_start(director, ignored)
+
+
+def _of_start(director: IpvsProcessView, ignored: Collection[str]) -> Iterator[str]:
+    for virtual in director.virtual_servers:
+        checks = (check for server in virtual.servers for check in server.checks)
+        if not virtual.suspends and any(check.state == "unknown" for check in checks):
+            yield f"the first checks of {virtual.name} have no result yet"
+    sync = director.state_sync
+    if sync and sync.keeps is None and Kind.SYNC_CUTS.label not in ignored:
+        yield f"state_sync has not caught up with the peer yet [{Kind.SYNC_CUTS.label}]"
