@@ -77,6 +77,10 @@ sys.exit(main())
 END
 chmod 755 "$tree/bin/lvskeeper"
 
+packaging/docs.sh "$root"
+mv "$root/usr/share" "$tree/"
+rmdir "$root/usr"
+
 # First they run here, then there
 move_to() {
     local pair

@@ -6,16 +6,14 @@ import platform
 import re
 import subprocess
 import sys
-import threading
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
 
 import pytest
-from support.package.conf_sites import SITES
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS, DebianVm
 from support.package.installed_director import installed_director, set_up_machine, who
-from support.pair.joined_pair import FIRST_CONFIGURATION, PAGE, SERVERS, STATE_SYNC, VIP
+from support.package.vm_pair import SERVICE, is_master, site, visitors
+from support.pair.joined_pair import FIRST_CONFIGURATION, PAGE, SERVERS, STATE_SYNC
 from support.paths import ROOT
 
 pytestmark = [
@@ -32,16 +30,9 @@ FIREWALLS = {
     "firewalld": "systemctl start firewalld; until firewall-cmd --state; do sleep 1; done",
     "ufw": "ufw --force enable",
 }
-SERVICE = f"tcp {VIP} 80"
 DRAINED, OTHER = SERVERS.values()
 CONNECTIONS = 200
-VISIT_INTERVAL = 0.05
 MONITORING = (ROOT / "docs/monitoring.md").read_text()
-
-
-def site(number):
-    addresses = (f"eth0 192.0.2.{number + 1}/24", f"eth1 198.51.100.{number + 1}/24")
-    return replace(SITES["first"], director=addresses, host_name=f"lb{number}")
 
 
 def commands(text):
@@ -81,10 +72,6 @@ def start(machine):
     machine.run("lvskeeper rehearse")
     assert ", 0 problems" in machine.call("lvskeeper doctor")[1]
     machine.run("systemctl enable --now lvskeeper")
-
-
-def is_master(machine):
-    return f" {VIP}/" in machine.run("ip address")
 
 
 def keeps(machine):
@@ -150,27 +137,6 @@ def test_behind_a_firewall_the_commands_of_doctor_are_enough(pair, firewall):
         assert "the machine can be rebooted" in master.run("lvskeeper handover")
         assert who(connection)["server"] == server
     assert serving(network) == {DRAINED, OTHER}
-
-
-@contextlib.contextmanager
-def visitors(network):
-    """Make one new connection after another; yield the list of their errors and successes."""
-    done, results = threading.Event(), []
-
-    def visit():
-        while not done.wait(VISIT_INTERVAL):
-            try:
-                results.append(network.query(SERVICE)["server"])
-            except OSError as error:
-                results.append(error)
-
-    thread = threading.Thread(target=visit)
-    thread.start()
-    try:
-        yield results
-    finally:
-        done.set()
-        thread.join()
 
 
 def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair, tmp_path):

@@ -129,6 +129,9 @@ PARTS = (
     Part("pair", "the manual's steps for a pair, doctor", (
         Files("pair", "package/pair_test.py", load=Load.MACHINE),
     )),
+    Part("ansible", "conf/ansible, orders, alerts", (
+        Files("playbooks", "package/ansible_test.py", load=Load.MACHINE),
+    )),
     Part("mistakes", "hints, problems, doctor", (
         Files("mistakes", "package/mistakes_test.py", load=Load.ONE_PROCESSOR),
         Files("nat", "e2e/ipvs/test_nat_replies.py"),

@@ -74,7 +74,7 @@ class DebianVm:
             if self._disk.memory:
                 self.run(f"date -s @{time.time()}")
             else:
-                self._wait_for_boot()
+                self.wait_for_boot()
             self._stack = stack.pop_all()
         return self
 
@@ -124,7 +124,7 @@ class DebianVm:
     def reboot(self) -> None:
         """Let systemd shut the machine down and boot it again."""
         self._send("systemctl reboot; sleep infinity")
-        self._wait_for_boot()
+        self.wait_for_boot()
 
     def save(self, memory: Path) -> None:
         """Write the state of the machine to *memory*, and end it."""
@@ -179,7 +179,8 @@ class DebianVm:
         # Its clock is the real one, so other work on the host must not slow it down
         return ["nice", "-n", str(TIMED_NICENESS), *words]
 
-    def _wait_for_boot(self) -> None:
+    def wait_for_boot(self) -> None:
+        """Call it after each reboot that another program has caused."""
         while self._receive()[1] != "up":
             pass
         ready = "systemctl is-active sysinit.target"

@@ -107,7 +107,7 @@ class SiteServers:
         address, port = client.getsockname()[:2]
         facts = {"server": plain(address), "peer": plain(peer[0]), "toa": None, "proxy": None}
         with contextlib.suppress(OSError), contextlib.ExitStack() as stack:
-            stack.enter_context(client).settimeout(600)
+            stack.enter_context(client).settimeout(3600)
             facts["toa"] = _toa(client.getsockopt(socket.IPPROTO_TCP, TCP_SAVED_SYN, 512))
             client.sendall(GREETINGS.get(port, b""))
             first = client.recv(len(PROXY_SIGNATURE), socket.MSG_PEEK)

@@ -1,0 +1,21 @@
+# Your machines. The manual's page ansible.md explains the four playbooks.
+all:
+  vars:
+    ansible_become: true
+    package: lvskeeper.deb # on this machine
+    prometheus: 192.0.2.50
+    scrape_interval: 15
+  children:
+    directors:
+      # Use the names that `hostname -s` prints, and their addresses on the second link.
+      hosts:
+        lb1: {ansible_host: 192.0.2.2, link_address: 198.51.100.2}
+        lb2: {ansible_host: 192.0.2.3, link_address: 198.51.100.3}
+    servers:
+      hosts:
+        web1: {ansible_host: 192.0.2.21}
+        web2: {ansible_host: 192.0.2.22}
+      vars:
+        release: "1"
+        release_file: /var/lib/deployed-release
+        deploy_command: systemctl restart nginx

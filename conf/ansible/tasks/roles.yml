@@ -1,0 +1,11 @@
+- name: Ask for the role
+  ansible.builtin.command: lvskeeper status --is-master web
+  register: role
+  check_mode: false
+  changed_when: false
+  failed_when: role.rc not in [0, 1]
+
+- name: Join the group backup or master
+  ansible.builtin.group_by:
+    key: "{{ 'backup' if role.rc else 'master' }}"
+  changed_when: false

@@ -1,0 +1,166 @@
+"""conf/ansible with the real Ansible, over SSH, while clients come and Prometheus scrapes."""
+
+import contextlib
+import json
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import time
+
+import pytest
+from support.package.debian_builds import upgraded
+from support.package.debian_disk import disk_with
+from support.package.debian_vm import TEST_SECONDS, DebianVm
+from support.package.installed_director import FILE, installed_director, set_up_machine, who
+from support.package.vm_pair import SERVICE, is_master, site, visitors
+from support.pair.joined_pair import SERVERS
+from support.paths import ROOT
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.timeout(TEST_SECONDS),
+    pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
+]
+
+PREPARATION = """
+apt-get install -y --no-install-recommends conntrackd openssl openssh-server python3-apt
+dpkg --purge lvskeeper
+sed -i 's/^UsePAM yes/UsePAM no/' /etc/ssh/sshd_config
+"""
+"""The booted machines cannot download, so they have the dependencies, but not lvskeeper."""
+CLIENT = "192.0.2.100"
+DEPLOY = """nft "table ip down { chain in { type filter hook input priority 0;
+ip daddr $1 meta l4proto tcp reject with tcp reset; }; }"
+sleep $2
+nft delete table ip down
+"""
+DOWNTIMES = {"web1": 135, "web2": 3}
+"""Seconds. A server that is down without an order fires its alert after 120."""
+PROMETHEUS = f"""
+global: {{scrape_interval: 15s, evaluation_interval: 5s}}
+rule_files: [{ROOT}/packaging/monitoring/lvskeeper.rules.yml]
+scrape_configs:
+  - {{job_name: lvskeeper, static_configs: [{{targets: ["192.0.2.2:9650", "192.0.2.3:9650"]}}]}}
+"""
+
+
+class Controller:
+    """A copy of the example, with the variables of this network."""
+
+    def __init__(self, network, machines, folder):
+        self._client, self.folder = network.client, folder
+        shutil.copytree(ROOT / "conf/ansible", folder)
+        subprocess.run(["ssh-keygen", "-qted25519", "-N", "", "-f", folder / "key"], check=True)
+        for machine in machines:
+            machine.write({"/root/.ssh/authorized_keys": (folder / "key.pub").read_text()})
+            machine.run("systemctl start ssh")
+        (folder / "deploy").write_text(DEPLOY)
+        (folder / "group_vars").mkdir()
+        inside = f"ip netns exec {network.servers_host.name} sh -e {folder}/deploy"
+        groups = {
+            "all": {
+                "prometheus": CLIENT,
+                "ansible_user": "root",
+                "ansible_python_interpreter": "/usr/bin/python3",
+                "ansible_ssh_common_args": f"-i {folder}/key -o StrictHostKeyChecking=accept-new "
+                f"-o UserKnownHostsFile={folder}/hosts",
+            },
+            "servers": {
+                "ansible_connection": "local",
+                "downtimes": DOWNTIMES,
+                "release_file": f"{folder}/{{{{ inventory_hostname }}}}",
+                "deploy_command": inside + " {{ server }} {{ downtimes[inventory_hostname] }}",
+            },
+        }
+        for name, values in groups.items():
+            (folder / f"group_vars/{name}.json").write_text(json.dumps(values))
+
+    def run(self, line, status=0):
+        """Return the output, and how many machines have changed."""
+        began, words = time.monotonic(), ["ansible-playbook", "-vT60", *line.split()]
+        shell = "sh", "-c", '"$@" </dev/null 2>&1', "sh"
+        variables = "LC_ALL=C.UTF-8", f"ANSIBLE_HOME={self.folder}"
+        command = ["env", "-C", str(self.folder), *variables, *shell, *words]
+        done = self._client.run(command, check=False, timeout=TEST_SECONDS)
+        sys.stdout.write(f"== {line}: {time.monotonic() - began:.0f} s\n{done.stdout}")
+        sys.stdout.flush()
+        assert done.returncode == status
+        return done.stdout, len(re.findall(r" changed=[1-9]", done.stdout))
+
+    def apply(self, name):
+        """Return the output. `--check` foretells the changes, and a second run has none."""
+        runs = [self.run(line) for line in (f"{name} --check", name, name)]
+        assert [changed for _, changed in runs] == [2, 2, 0]
+        return runs[1][0]
+
+    def edit(self, name, old, new):
+        text = (self.folder / name).read_text()
+        assert old in text
+        (self.folder / name).write_text(text.replace(old, new))
+
+    def ask(self, query):
+        words = ["curl", "-sf", "--noproxy", "*", "--data-urlencode", f"query={query}"]
+        answer = self._client.run([*words, "http://127.0.0.1:9090/api/v1/query"]).stdout
+        return [found["metric"] for found in json.loads(answer)["data"]["result"]]
+
+
+def change_the_file(ansible, machines):
+    backup, master = sorted(machines, key=is_master)
+    before = master.run(f"cat {FILE}")
+    for name, right, wrong, why in (
+        ("tasks/file.yml", "group: lvskeeper", "group: root", "may not read the new file"),
+        ("lvskeeper.conf.j2", "200-499", "299", "has its old file again"),
+    ):
+        ansible.edit(name, right, wrong)
+        ansible.edit("lvskeeper.conf.j2", "# Ansible", "#  Ansible")
+        assert why in ansible.run("change.yml", status=2)[0]
+        ansible.edit(name, wrong, right)
+        ansible.edit("lvskeeper.conf.j2", "#  Ansible", "# Ansible")
+        assert backup.run(f"cat {FILE}") == master.run(f"cat {FILE}") == before
+    assert "reload" not in master.run("journalctl -u lvskeeper -o cat")
+    ansible.edit("lvskeeper.conf.j2", "lb_algo wlc", "lb_algo wrr")
+    ansible.apply("change.yml")
+    assert all(" wrr" in machine.run("cat /proc/net/ip_vs") for machine in machines)
+
+
+def test_four_jobs_lose_no_request_and_fire_no_alert(release_package, release, tmp_path):
+    disk = disk_with(release_package, release, PREPARATION)
+    with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
+        set_up_machine(two, site(2))
+        machines = network.vm, two
+        ansible = Controller(network, machines, tmp_path / "a")
+        shutil.copy(release_package, ansible.folder / "lvskeeper.deb")
+        ansible.apply("install.yml")
+        modes = two.run(f"stat -c '%U:%G %a' {FILE} /etc/lvskeeper/cluster/*")
+        assert modes.splitlines() == ["root:lvskeeper 640"] * 6
+        (file := tmp_path / "prometheus.yml").write_text(PROMETHEUS)
+        options = f"--config.file={file}", f"--storage.tsdb.path={tmp_path / 'data'}"
+        network.client.popen(["prometheus", *options], stderr=subprocess.DEVNULL)
+
+        with visitors(network) as results, contextlib.ExitStack() as stack:
+            connections = [stack.enter_context(network.connect(SERVICE)) for _ in range(50)]
+            servers = [who(connection)["server"] for connection in connections]
+
+            def are_open():
+                return [who(connection)["server"] for connection in connections] == servers
+
+            change_the_file(ansible, machines)
+            assert are_open()
+            ansible.run("upgrade.yml -e reboot=true")
+            for machine in machines:
+                machine.wait_for_boot()
+            assert are_open()
+            shutil.copy(upgraded(release_package, tmp_path), ansible.folder / "lvskeeper.deb")
+            ansible.apply("upgrade.yml")
+            assert all("+next" in machine.run("lvskeeper --version") for machine in machines)
+            assert are_open()
+            stack.close()
+            ansible.edit("deploy.yml", "--limit 10m", "--limit 30s")
+            ansible.apply("deploy.yml")
+        assert set(results) == set(SERVERS.values())
+        sys.stdout.write(f"{len(results)} requests\n")
+        assert len(ansible.ask("lvskeeper_info")) == 2
+        assert ansible.ask("max_over_time(lvskeeper_real_server_order_age_seconds[1h])")
+        assert ansible.ask('max_over_time(ALERTS{alertstate="firing"}[1h])') == []
