@@ -30,13 +30,16 @@ METHODS = {
     "fast_path": (f"{FULLNAT}\nfast_path", FAR),
 }
 PORTS = {name: port for port, name in enumerate(METHODS, 81)}
+FILES = ("DR", "TUN", "NAT", "FULLNAT", "syn_proxy"), ("fast_path",)
+"""`fast_path` sets `be_liberal`, with which a reused port hangs behind `syn_proxy`."""
 
 
 @pytest.fixture(scope="module")
-def site(tmp_path_factory):
+def site(tmp_path_factory, request):
     folder = tmp_path_factory.mktemp("drain")
     text = "local_address_group lips {\n198.51.100.200 eth1\n}\n"
-    for name, (kind, servers) in METHODS.items():
+    for name in request.param:
+        kind, servers = METHODS[name]
         reals = "".join(f"real_server {it} {PORTS[name]} {{\n}}\n" for it in servers.values())
         text += f"virtual_server {VIP} {PORTS[name]} {{\n"
         text += f"protocol TCP\nlb_algo rr\nlb_kind {kind}\n{reals}}}\n"
@@ -57,7 +60,11 @@ def site(tmp_path_factory):
         yield hosts, daemon
 
 
-@pytest.mark.parametrize("method", METHODS)
+@pytest.mark.parametrize(
+    ("site", "method"),
+    [pytest.param(file, name, id=name) for file in FILES for name in file],
+    indirect=["site"],
+)
 def test_it_waits_for_open_connections_only_and_cuts_none(site, method, request):
     (hosts, daemon), port = site, PORTS[method]
     (first, address), (second, other) = METHODS[method][1].items()
