@@ -55,7 +55,7 @@ class Controller:
         subprocess.run(["ssh-keygen", "-qted25519", "-N", "", "-f", folder / "key"], check=True)
         for machine in machines:
             machine.write({"/root/.ssh/authorized_keys": (folder / "key.pub").read_text()})
-            machine.run("systemctl start ssh")
+            machine.run("systemctl unmask systemd-logind; systemctl start ssh")  # for `shutdown`
         (folder / "deploy").write_text(DEPLOY)
         (folder / "group_vars").mkdir()
         inside = f"ip netns exec {network.servers_host.name} sh -e {folder}/deploy"
