@@ -54,6 +54,14 @@ def test_a_start_at_which_both_serve_is_no_news():
     assert services.decide(router, NOW) == [Decided(WEB, Decision.SERVED, HEALTHY, is_news=False)]
 
 
+def test_a_recovery_is_news():
+    services, router = director(LOST)
+    services.on_report(KEY, report(), NOW)
+    services.decide(router, NOW)
+    services.on_states({"web": SERVED})
+    assert services.decide(router, NOW) == [Decided(WEB, Decision.SERVED, HEALTHY, is_news=True)]
+
+
 def test_a_reload_keeps_the_decision_while_the_virtual_server_is_tracked():
     services, router = director(LOST)
     services.on_report(KEY, report(), NOW)
