@@ -4,7 +4,7 @@
   serial: 1
   vars:
     director: "{{ groups.directors | first }}" # either one: they share their orders
-    server: "{{ hostvars[inventory_hostname].ansible_host }}"
+    server: "{{ hostvars[inventory_hostname].service_address }}"
   tasks:
     - name: Compare the release
       ansible.builtin.copy: &release
@@ -17,6 +17,19 @@
     - name: Deploy while the server has no clients
       when: compared is changed and not ansible_check_mode
       block:
+        - name: Stop if a director does not answer, or if somebody else has given the server an order
+          ansible.builtin.command: lvskeeper status overrides
+          delegate_to: "{{ item }}"
+          loop: "{{ groups.directors }}"
+          register: orders
+          changed_when: false
+          failed_when: >-
+            orders.rc != 0 or orders.stdout_lines | select("match", "[^0-9a-f]?" ~ server | regex_escape ~ "]?:")
+            | reject("search", " deploy$") | list | length > 0
+
+        - name: Forget the old release, so that any release is deployed after a failure
+          ansible.builtin.file: {path: "{{ release_file }}", state: absent}
+
         - name: Drain
           ansible.builtin.command: lvskeeper drain {{ server }} --reason deploy --wait --limit 10m -o json
           delegate_to: "{{ director }}"

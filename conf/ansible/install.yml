@@ -3,10 +3,12 @@
   hosts: directors
   any_errors_fatal: true
   tasks:
+    - ansible.builtin.import_tasks: tasks/all.yml
+
     - name: Find out what the director has
       ansible.builtin.shell: |
         command -v lvskeeper >/dev/null && echo package
-        test -e /etc/lvskeeper/cluster/token && echo secrets
+        sum=$(cksum /etc/lvskeeper/cluster/ca.pem) && echo "secrets $sum"
         systemctl --quiet is-active lvskeeper && echo running
         true
       register: has
@@ -27,10 +29,10 @@
         - name: Install lvskeeper
           ansible.builtin.apt: {deb: /var/cache/lvskeeper.deb}
 
-    - name: Give all directors new secrets if one has none
-      when:
-        - not ansible_check_mode
-        - groups.directors | map('extract', hostvars, ['has', 'stdout']) | reject('search', 'secrets') | list | length > 0
+    - name: Give all directors new secrets unless they have the same
+      vars:
+        sums: "{{ groups.directors | map('extract', hostvars, ['has', 'stdout']) | map('regex_findall', 'secrets.*') | list }}"
+      when: not ansible_check_mode and ([] in sums or sums | unique | length > 1)
       block:
         - name: Make them, and keep them only in memory
           ansible.builtin.shell: |

@@ -5,6 +5,8 @@ all:
     package: lvskeeper.deb # on this machine
     prometheus: 192.0.2.50
     scrape_interval: 15
+    trial_time: 30s # for a changed file to work; keep it above your longest delay_loop
+    ignore: "" # kinds of problems that stop no playbook, between commas
   children:
     directors:
       # Use the names that `hostname -s` prints, and their addresses on the second link.
@@ -16,6 +18,7 @@ all:
         web1: {ansible_host: 192.0.2.21}
         web2: {ansible_host: 192.0.2.22}
       vars:
+        service_address: "{{ ansible_host }}" # the IP address to which the directors send clients
         release: "1"
         release_file: /var/lib/deployed-release
         deploy_command: systemctl restart nginx

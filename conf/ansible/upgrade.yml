@@ -5,6 +5,7 @@
   tasks:
     - ansible.builtin.import_tasks: tasks/roles.yml
     - ansible.builtin.import_tasks: tasks/ready.yml
+      vars: {options: "--limit {{ trial_time }}"}
     - ansible.builtin.import_tasks: tasks/package.yml
 
 - name: Upgrade or reboot, the backup first

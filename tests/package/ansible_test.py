@@ -125,6 +125,16 @@ def change_the_file(ansible, machines):
     assert all(" wrr" in machine.run("cat /proc/net/ip_vs") for machine in machines)
 
 
+def fail_and_roll_back(ansible, machine):
+    failing = "deploy.yml --limit web2 -e release=2 -e deploy_command=/bin/false"
+    machine.run("lvskeeper weight 192.0.2.22 5")
+    assert ansible.run(failing, status=2)[0].count("TASK [Drain]") == 0
+    machine.run("lvskeeper undrain 192.0.2.22")
+    assert "TASK [Deploy]" in ansible.run(failing, status=2)[0]
+    assert ansible.run("deploy.yml")[1] == 1
+    assert "192.0.2.22" not in machine.run("lvskeeper status overrides")
+
+
 def test_four_jobs_lose_no_request_and_fire_no_alert(release_package, release, tmp_path):
     disk = disk_with(release_package, release, PREPARATION)
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
@@ -159,6 +169,7 @@ def test_four_jobs_lose_no_request_and_fire_no_alert(release_package, release, t
             stack.close()
             ansible.edit("deploy.yml", "--limit 10m", "--limit 30s")
             ansible.apply("deploy.yml")
+            fail_and_roll_back(ansible, two)
         assert set(results) == set(SERVERS.values())
         sys.stdout.write(f"{len(results)} requests\n")
         assert len(ansible.ask("lvskeeper_info")) == 2

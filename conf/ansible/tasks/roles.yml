@@ -1,3 +1,5 @@
+- ansible.builtin.import_tasks: all.yml
+
 - name: Ask for the role
   ansible.builtin.command: lvskeeper status --is-master web
   register: role

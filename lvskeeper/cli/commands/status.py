@@ -88,8 +88,9 @@ def _duration(text: str) -> float:
 
 def _kind(text: str) -> str:
     from lvskeeper.observe.status.problem_kinds import ProblemKind
+    from lvskeeper.observe.status.readiness import HANDED_OVER
 
-    if text not in (labels := [kind.label for kind in ProblemKind]):
+    if text not in (labels := [HANDED_OVER, *(kind.label for kind in ProblemKind)]):
         raise argparse.ArgumentTypeError(f"'{text}' is none of {', '.join(labels)}")
     return text
 

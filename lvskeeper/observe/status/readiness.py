@@ -10,6 +10,8 @@ from lvskeeper.observe.status.served import served_instances
 from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.snapshot import Snapshot
 
+HANDED_OVER: Final = "handed_over"
+"""No kind of problem, but it can be ignored like one."""
 _NO_OBSTACLES: Final = frozenset({
     Kind.SERVER_DOWN, Kind.SERVER_SUSPECT, Kind.NO_SPARE, Kind.SYN_FLOOD, Kind.SERVICE_IN_DOUBT,
     Kind.PEER_SILENT, Kind.PEER_UNFIT, Kind.NODES_DIFFER, Kind.FILE_MISTAKE,
@@ -29,8 +31,9 @@ def obstacles(snapshot: Snapshot, ignored: Collection[str] = ()) -> Iterator[str
     virtuals = director.virtual_servers if director else ()
     if not (instances or virtuals) or snapshot.daemon.applied_age is None:
         yield "it serves nothing yet"
-    if any(found.handover for found in instances) or (director and director.handover):
-        yield "it is handed over; `lvskeeper handover --cancel` ends that"
+    has_order = any(found.handover for found in instances) or (director and director.handover)
+    if has_order and HANDED_OVER not in ignored:
+        yield f"it is handed over; `lvskeeper handover --cancel` ends that [{HANDED_OVER}]"
     for served in served_instances(router) if router else ():
         if not served.decided:
             yield f"the election of instance {served.name} is not over: {served.why}"

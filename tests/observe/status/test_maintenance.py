@@ -7,6 +7,7 @@ from support.observe.problem_cases import DRAINED, after, with_server, with_serv
 
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.readiness import obstacles
+from lvskeeper.observe.views.director import HandoverView
 
 
 def kinds(snapshot):
@@ -48,3 +49,9 @@ def test_a_director_is_ready_unless_it_would_serve_worse(step, is_ready):
 
 def test_a_backup_that_knows_no_master_is_not_ready_yet():
     assert "election" in next(obstacles(cases.with_instance(after(cases.follows), master="")))
+
+
+def test_a_handover_is_an_obstacle_that_a_change_of_the_file_can_ignore():
+    snapshot = cases.with_instance(after(cases.follows), handover=HandoverView(5, "root", ""))
+    assert next(obstacles(snapshot)).endswith("[handed_over]")
+    assert not [*obstacles(snapshot, ["handed_over"])]
