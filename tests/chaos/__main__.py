@@ -5,7 +5,6 @@ of the host must not change a verdict.
 """
 
 import argparse
-import compileall
 import itertools
 import random
 import sys
@@ -14,19 +13,15 @@ import time
 import traceback
 from pathlib import Path
 
-import root_image
 from chaos.faults import FAULTS
+from chaos.machine import boot, show_events
 from chaos.site import Site
 from chaos.trials import Trials, parse, random_trials
-from support.paths import ROOT, TESTS
 
 from lvskeeper.lab.vm.kernels import inside_vm
-from lvskeeper.lab.vm.machine import Machine
-from lvskeeper.lab.vm.runner import run_where_ipvs_is
 from lvskeeper.lab.warm_server import serving
 
 TRIALS = 70
-SHOWN_EVENTS = 120
 
 
 def main():
@@ -47,23 +42,13 @@ def main():
     except KeyError as error:
         parser.error(f"there is no fault {error}; --help lists them")
     if not inside_vm():
-        return boot()
+        return boot("chaos")
     waiting, violated = list(trials), 0
     with serving():
         while waiting:
             violated += run_until_violation(waiting)
     print(f"{faults} faults in {len(trials)} trials, {violated} violated")
     return int(bool(violated))
-
-
-def boot():
-    print("The VM and the directors start; that takes about two minutes.", flush=True)
-    for folder in (ROOT / "lvskeeper", TESTS / "support", TESTS / "chaos"):
-        compileall.compile_dir(folder, quiet=1)
-    with tempfile.TemporaryDirectory() as folder:
-        root_image.write(image := Path(folder, "root.img"))
-        words = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-u", "-m", "chaos", *sys.argv[1:]]
-        return run_where_ipvs_is(words, Machine(root_image=image, timeout=0))
 
 
 def run_until_violation(waiting):
@@ -80,13 +65,6 @@ def run_until_violation(waiting):
                 return True
             print(f"held {trial} ({time.monotonic() - began:.0f} s): {suffered}")
     return False
-
-
-def show_events(site, began):
-    events = [(event, it.name) for it in site.directors for event in it.daemon.events(since=began)]
-    for event, name in sorted(events, key=lambda pair: pair[0].seen)[:SHOWN_EVENTS]:
-        values = (value for key, value in event.fields.items() if key not in {"timestamp", "level"})
-        print(f"{event.seen - began:6.1f} {name} {event.name} {' | '.join(map(str, values))}"[:240])
 
 
 if __name__ == "__main__":

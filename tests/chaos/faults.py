@@ -165,7 +165,7 @@ def handover_on_both(site, director):
         each.command("handover", "--cancel")
 
 
-def _load(director, text):
+def load(director, text):
     director.configure(text)
     assert Client(director.run_dir).post("/reload", {}, ReloadView).applied
 
@@ -173,9 +173,9 @@ def _load(director, text):
 @fault("daemon", delays=RESTART)
 def reload(_site, director):
     lesser = re.sub(r"(?m)^ +(fast_path|check_vip|client_|copy_after).*", "", TEXT)
-    _load(director, lesser.replace("50/s", "60/s"))
+    load(director, lesser.replace("50/s", "60/s"))
     yield
-    _load(director, TEXT)
+    load(director, TEXT)
 
 
 @fault("daemon way rules sync servers checks guard disk flood tc", "delayed", "plain", at=(MASTER,))
@@ -186,7 +186,7 @@ def repeated_moves(copies, site, _director):
     with contextlib.ExitStack() as stack:
         for director in site.directors:
             if copies == "plain":
-                _load(director, TEXT.replace("copy_after 1", ""))
+                load(director, TEXT.replace("copy_after 1", ""))
                 stack.callback(_load, director, TEXT)
             director.host.run(["ipvsadm", "--set", str(IPVS_TIMEOUT), "0", str(IPVS_TIMEOUT)])
             stack.callback(director.host.run, ["ipvsadm", "--set", "900", "0", "300"])
@@ -310,7 +310,7 @@ def preferred_boots(site, _director):
     director.daemon.wait_for("vrrp_group_changed", since=since, new="MASTER")
     yield
     assert not director.daemon.events("vrrp_wait_expired", since=since)
-    _load(director, TEXT)
+    load(director, TEXT)
 
 
 @fault("disk", "run", "state")

@@ -102,7 +102,7 @@ class Site:
         return next(director for director in self.directors if director.is_master() is master)
 
     @contextlib.contextmanager
-    def running(self):
+    def running(self, text=TEXT, clients=Clients):
         with contextlib.ExitStack() as stack:
             for host in self.hosts.values():
                 stack.callback(host.reap)
@@ -116,13 +116,13 @@ class Site:
                     folder.mkdir(parents=True)
                     mount("none", str(folder), "tmpfs", options="size=8m,mode=755")
                     stack.callback(umount, str(folder))
-                director.configure()
+                director.configure(text)
                 director.deny_file.write_text(DENIED)
                 stack.enter_context(director.daemon).start(wait=False)
             for director in self.directors:
                 director.daemon.wait_for("daemon_ready", timeout=START_TIMEOUT)
             wait_until(lambda: any(map(Director.is_master, self.directors)), pause=POLL)
-            self.clients = stack.enter_context(contextlib.closing(Clients(self.client)))
+            self.clients = stack.enter_context(contextlib.closing(clients(self.client)))
             yield self
 
     def _join(self):
