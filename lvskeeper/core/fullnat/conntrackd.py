@@ -6,7 +6,8 @@ Why this configuration (tests/bench/state_sync.py measures the modes):
   knows one peer only. With four nodes in a group, each missed 40 % of the connections.
 - ``DisableExternalCache`` writes entries straight into the peer's kernel. So a take-over needs no
   commit, which takes 20 us per entry while clients wait, and a restarted conntrackd loses nothing.
-- Only four TCP states are sent: the steps between them cost half of the CPU on the active director.
+- Handshakes are not sent, so a SYN flood costs nothing. All later states must be: the filter also
+  drops the end of an entry in another state, and conntrackd would then keep it for ever.
 - A backup's conntrackd accepts no event of its kernel. Otherwise it would mistake a copied entry
   for its own at its start, after an overrun, and with any update; when the copy ended, it would
   delete the master's entry. conntrackd cannot change its filter, so it is restarted when the role
@@ -31,6 +32,7 @@ from lvskeeper.core.fullnat.hiding import OVERRUN_LISTING_DELAY
 from lvskeeper.units import Address, format_address
 
 DEFAULT_PORT: Final = 3780
+TCP_STATES: Final = "ESTABLISHED FIN_WAIT CLOSE_WAIT LAST_ACK TIME_WAIT CLOSED"
 RESEND_QUEUE: Final = 131_072
 """The smallest queue for messages that the peer has not confirmed: conntrackd's default."""
 SOCKET_BUFFER: Final = 32 << 20
@@ -128,10 +130,8 @@ def render(
 ) -> str:
     """Return conntrackd.conf for a machine whose ``nf_conntrack_max`` is *limit*.
 
-    conntrackd reports TCP connections only when they are established and when they end: the steps
-    between cost half the CPU time of short connections, as measured. It leaves out connections from
-    or to the *own* addresses, which must be neither VIPs nor real servers. With *hides*, the table
-    may have hidden connections.
+    It leaves out connections from or to the *own* addresses, which must be neither VIPs nor real
+    servers. With *hides*, the table may have hidden connections.
     """
     paths = paths.for_file
     family = "IPv4" if len(link.address) == 4 else "IPv6"
@@ -162,7 +162,7 @@ def render(
             "Scheduler {\nType RR\nPriority 1\n}",
             "Filter From Kernelspace {",
             *_filters(link, role, own),
-            "State Accept {\nESTABLISHED CLOSED TIME_WAIT CLOSE_WAIT for TCP\n}",
+            f"State Accept {{\n{TCP_STATES} for TCP\n}}",
             "}",
             "}",
             "",

@@ -285,7 +285,7 @@ class Reconciler:
         self._wanted_entries = await asyncio.to_thread(wanted_entries, spec)
         await asyncio.to_thread(_import_readers, spec)
         traits = table.traits
-        if spec.sync is not None:
+        if spec.sync or spec.state_sync:
             self._sysctls.timeouts = table.client.timeouts()
         if self._sysctls.apply(spec, traits, self._wanted_entries) and traits.established_timeout:
             table.client.open()  # reread the default service timeout, which is a sysctl
@@ -513,7 +513,7 @@ class Reconciler:
 
     def check_sysctls(self) -> None:
         """Compare the sysctls with what the configuration needs."""
-        if self.spec.sync is not None:
+        if self.spec.sync or self.spec.state_sync:
             self._sysctls.timeouts = self.client.timeouts()
         self._sysctls.check(self.spec, self.client.traits, self._wanted_entries)
 

@@ -211,6 +211,20 @@ def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:
     )
 
 
+def required_for_copies(idle: int) -> tuple[Requirement, ...]:
+    """Return what lets a copy last for the *idle* seconds that IPVS allows.
+
+    A copy lacks the window scale, so conntrack misses acknowledgements. It also gets only the time
+    that its original had left at a listing, and loses more between two refreshes.
+    """
+    lost = "after a fail-over, silent connections end before IPVS's timeout"
+    seconds = {"unacknowledged": 3 * idle, "max_retrans": 3 * idle, "close_wait": 180}
+    return tuple(
+        Requirement(f"net/netfilter/nf_conntrack_tcp_timeout_{name}", wanted, lost, at_least=True)
+        for name, wanted in seconds.items()
+    )
+
+
 def required_for_datagrams(idle: int) -> tuple[Requirement, ...]:
     """Return what conntrack requires to keep UDP flows for the *idle* seconds that IPVS allows."""
     lost = "what a UDP server sends after a silence can be lost"

@@ -38,6 +38,7 @@ from lvskeeper.kernel.system.sysctls import (
     State,
     ensure,
     recommended_for_fullnat,
+    required_for_copies,
     required_for_datagrams,
     required_for_fullnat,
     required_for_missed_packets,
@@ -62,6 +63,9 @@ MAX_WAYS: Final = 64
 
 TCP_TIMEOUT: Final = 900
 """Seconds for which IPVS keeps an idle connection, unless `lvs_timeouts` changes that."""
+
+MAX_COPY_TIMEOUT: Final = 432_000
+"""Seconds; conntrack's own default for a silent connection."""
 
 UDP_TIMEOUT: Final = 300
 """Seconds for which IPVS keeps an idle UDP flow, unless `lvs_timeouts` changes that."""
@@ -163,6 +167,8 @@ class ManagedSysctls:
         names = {item.name for item in needed}
         needed += tuple(item for item in self._needs.fast_path if item.name not in names)
         self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
+        copies = required_by_copies(spec, self.timeouts.tcp) if not traits.native_fullnat else ()
+        self._report_all(self._ensure(copies, set_allowed=spec.manage_sysctls), self._advice)
         if self._needs.families:
             advice = self._ensure(recommended_for_fullnat(connections), set_allowed=False)
             self._report_all(advice, self._advice)
@@ -298,6 +304,12 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
 def required_by_redispatch(spec: DirectorSpec) -> tuple[Requirement, ...]:
     """Return the sysctls for ``redispatch`` on a stock kernel."""
     return (RESCHEDULES,) if any(virtual.redispatch for virtual in spec.virtual_servers) else ()
+
+
+def required_by_copies(spec: DirectorSpec, present: int = 0) -> tuple[Requirement, ...]:
+    """Return the sysctls for ``state_sync``; another program may have set a *present* timeout."""
+    idle = min(max(spec.timeouts.tcp, present, TCP_TIMEOUT), MAX_COPY_TIMEOUT)
+    return required_for_copies(idle) if spec.state_sync and spec.state_sync.tracks else ()
 
 
 def required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
