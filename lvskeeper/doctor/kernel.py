@@ -16,6 +16,7 @@ from typing import Final
 from lvskeeper.core.ipvs.dialect import Dialect, Traits
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.director.base.sysctls import (
+    required_by_copies,
     required_by_fast_path,
     required_by_redispatch,
     required_by_udp,
@@ -218,8 +219,9 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     wanted += required_by_fast_path(needs.director) if needs.director else ()
     wanted += required_by_redispatch(needs.director) if needs.director and not needs.native else ()
     wanted += required_by_udp(needs.director) if needs.director and not needs.native else ()
-    kept = wanted if needs.manages_sysctls else ()
-    found = ensure(wanted, set_allowed=False, root=root)
+    advised = required_by_copies(needs.director) if needs.director and not needs.native else ()
+    kept = wanted + advised if needs.manages_sysctls else ()
+    found = ensure(wanted + advised, set_allowed=False, root=root)
     if needs.fullnat:
         names = {requirement.name for requirement in wanted}
         optional = [

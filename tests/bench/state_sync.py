@@ -31,13 +31,15 @@ from support.pair.sync_pair import (
     Servers,
 )
 
+from lvskeeper.core.sync.transfer.conntrackd import TCP_STATES
+
 MODES: Final = {
     "ftfw": "Mode FTFW { ResendQueueSize 131072 }",
     "ftfw-inject": "Mode FTFW {\nResendQueueSize 131072\nDisableExternalCache On\n}",
     "notrack-inject": "Mode NOTRACK { DisableExternalCache On }",
     "filtered": "Mode FTFW {\nResendQueueSize 131072\nDisableExternalCache On\n}",
 }
-STATES: Final = "State Accept { ESTABLISHED CLOSED TIME_WAIT CLOSE_WAIT for TCP }"
+STATES: Final = f"State Accept {{ {TCP_STATES} for TCP }}"
 """What ``filtered`` sends of TCP."""
 EACH: Final = 20
 KINDS: Final = {

@@ -25,11 +25,11 @@ from bench.throughput import CONNECTIONS, WAIT_TIMEOUT, idle
 from support.kernel.copied_entries import add_copies
 from support.paths import TESTS
 
-from lvskeeper.core.fullnat.renewal import PASSES
 from lvskeeper.core.ipvs.sync_messages import OpenConnection, encode_connections
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol
+from lvskeeper.core.sync.bypass.renewal import PASSES
+from lvskeeper.core.sync.ownership.local_ports import TIME_WAIT
 from lvskeeper.daemon.director.sync.ipvs_sync import LOCAL, READ_TIME
-from lvskeeper.daemon.director.sync.stuck_handshakes import TIME_WAIT
 from lvskeeper.kernel.conntrack.client import TUPLE_ORIGINAL, ends_of
 from lvskeeper.kernel.conntrack.own_entries import tuple_of
 from lvskeeper.kernel.ipvs.client import IpvsClient

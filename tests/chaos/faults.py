@@ -187,7 +187,7 @@ def repeated_moves(copies, site, _director):
         for director in site.directors:
             if copies == "plain":
                 load(director, TEXT.replace("copy_after 1", ""))
-                stack.callback(_load, director, TEXT)
+                stack.callback(load, director, TEXT)
             director.host.run(["ipvsadm", "--set", str(IPVS_TIMEOUT), "0", str(IPVS_TIMEOUT)])
             stack.callback(director.host.run, ["ipvsadm", "--set", "900", "0", "300"])
         wait_until(lambda: all(map(_keeps, site.directors)), "no state sync", pause=POLL)

@@ -13,7 +13,7 @@ from chaos.kernel_state import kernel_state
 from chaos.traffic import NEW_TIMEOUT, PAUSE, SERVICES, visit
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.fullnat.sync_readiness import FAILURE_TIMEOUT
+from lvskeeper.core.sync.transfer.readiness import FAILURE_TIMEOUT
 from lvskeeper.core.vrrp.links.comparison import MIN_RETURN_DELAY
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.proc import parse_backends

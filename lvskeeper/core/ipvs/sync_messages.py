@@ -40,6 +40,19 @@ _INACTIVE: Final = 0x100
 """``IP_VS_CONN_F_INACTIVE``. The kernel ignores such a message if its entry has another server."""
 
 
+class ListedConnection(NamedTuple):
+    """The entry of an open connection."""
+
+    protocol: Protocol
+    client: DestKey
+    virtual: DestKey
+    server: DestKey
+    left: int
+    """Seconds until it expires, rounded down."""
+    is_synced: bool
+    """Whether a sync message has created it."""
+
+
 class Beat(NamedTuple):
     """The heartbeat that a director sends every second."""
 

@@ -44,6 +44,7 @@ from lvskeeper.core.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.compile.access import compile_access, peers_of
 from lvskeeper.daemon.compile.checks import Common, compile_check, first
 from lvskeeper.daemon.compile.joined_servers import join_servers
@@ -56,7 +57,6 @@ from lvskeeper.daemon.specs.director import (
     LocalAddressSpec,
     PoolSpec,
     RealServerSpec,
-    StateSyncSpec,
     SyncSpec,
     SynProxySpec,
     TcpDefence,

@@ -16,6 +16,9 @@ from typing import Final, final
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceKey
+from lvskeeper.core.sync.exchange import Exchange
+from lvskeeper.core.sync.role import SyncRole
+from lvskeeper.core.sync.transfer.conntrackd import Mode
 from lvskeeper.daemon.director.access.client_access import ClientAccess
 from lvskeeper.daemon.director.addresses.handover import Handover
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
@@ -54,16 +57,17 @@ from lvskeeper.daemon.director.services.virtual_servers import (
     VirtualServerState,
     served,
 )
+from lvskeeper.daemon.director.sync.blocked_ports import BlockedPorts
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
+from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess
 from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-from lvskeeper.daemon.director.sync.lost_copies import LostCopies
-from lvskeeper.daemon.director.sync.orphaned_flows import OrphanedFlows
-from lvskeeper.daemon.director.sync.own_connections import OwnConnections
-from lvskeeper.daemon.director.sync.second_master import SecondMaster
-from lvskeeper.daemon.director.sync.stuck_handshakes import StuckHandshakes
+from lvskeeper.daemon.director.sync.missed_ends import MissedEnds
+from lvskeeper.daemon.director.sync.removed_servers import RemovedServers
+from lvskeeper.daemon.director.sync.split import SplitClaims
+from lvskeeper.daemon.director.sync.sync_status import SyncStatus
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
-from lvskeeper.daemon.ipc.channel import Mail, SyncRole
+from lvskeeper.daemon.ipc.channel import Mail
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.runtime.saved_file import unreadable_states
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
@@ -73,6 +77,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.netlink.rtnetlink import machine_addresses
 from lvskeeper.kernel.nft import vip_firewall
 from lvskeeper.kernel.nft.reject_filter import RejectFilter
+from lvskeeper.kernel.system.sysctls import TIME_WAIT, read_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
@@ -161,22 +166,19 @@ class Reconciler:
         handshakes = Handshakes(
             self, self.virtual_servers, self.health, self.flush, lips.on_failed_client
         )
-        self._ipvs_sync = IpvsSync(self)
-        self._renewals = [IpvsRenewal(self, self._ipvs_sync, protocol) for protocol in Protocol]
-        self.young = YoungConnections(self, self._may_delay_copies, self._may_hide_connections)
-        self.state_sync = ConntrackSync(
+        self.exchange = exchange = Exchange()
+        self._ipvs_sync = ipvs = IpvsSync(self, exchange.role)
+        self.young = young = YoungConnections(
             self,
-            self._ipvs_sync,
-            self.young,
-            held=self.nft_ruleset.held,
-            awaits_renewal=lambda: any(renewal.is_behind_role for renewal in self._renewals),
-            spare_dir=state_dir,
+            lambda: exchange.sends and not self.vips.withheld,
+            lambda: exchange.allows_hiding(time.monotonic()),
         )
+        process = ConntrackdProcess(emit, run_dir, state_dir)
+        self.sync_status = SyncStatus(
+            self, exchange, process, ipvs, is_late=lambda: young.is_late, held=self.nft_ruleset.held
+        )
+        self._state_sync = sync = ConntrackSync(self, process, young, self.sync_status)
         self._hold_hooks = HoldHooks(self, self.nft_ruleset)
-        self._stuck_handshakes = StuckHandshakes(self)
-        self._second_master = SecondMaster(
-            self, self.state_sync, self._renewals, self._stuck_handshakes
-        )
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -188,20 +190,18 @@ class Reconciler:
             handshakes,
             lips,
             agents,
-            LipUsageMonitor(
-                self, lambda: self.state_sync.is_backup or self._second_master.frees_ports
-            ),
+            LipUsageMonitor(self, self._frees_local_ports),
             self.handover,
-            self._ipvs_sync,
-            *self._renewals,
-            self.state_sync,
-            self.young,
+            ipvs,
+            *(IpvsRenewal(self, exchange, ipvs, protocol) for protocol in Protocol),
+            sync,
+            self.sync_status,
+            young,
             self._hold_hooks,
-            self._stuck_handshakes,
-            self._second_master,
-            LostCopies(self, lambda: self._ipvs_sync.role, self.state_sync),
-            OwnConnections(self, lambda: self._ipvs_sync.role, self.state_sync),
-            OrphanedFlows(self, lambda: self._ipvs_sync.role),
+            BlockedPorts(self, sync),
+            MissedEnds(self, sync, ipvs),
+            SplitClaims(self, sync),
+            RemovedServers(self, exchange.role),
             ReusedPorts(self, self.nft_ruleset),
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
@@ -485,25 +485,15 @@ class Reconciler:
 
     async def follow_role(self, role: SyncRole) -> None:
         """Send connections to the peer as a master, and receive them otherwise."""
-        if role.has_lost(self._ipvs_sync.role):
-            self.young.follow_loss()
-            self._stuck_handshakes.follow_loss()
-        if role.masters > self._ipvs_sync.role.masters:
-            self._stuck_handshakes.follow_take_over()
-        self._ipvs_sync.role = role
         self._hold_hooks.follow_role(role)
-        self._second_master.follow_role(role)
-        for renewal in self._renewals:
-            renewal.follow_role(role)
-        self.state_sync.follow_role(role)
+        self._state_sync.follow_role(role)
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 
-    def _may_delay_copies(self) -> bool:
-        return self.state_sync.sends and not self.vips.withheld
-
-    def _may_hide_connections(self) -> bool:
-        return self.state_sync.allows_hiding
+    def _frees_local_ports(self) -> bool:
+        """Return whether IPVS may still count connections that state sync has deleted."""
+        until = self.exchange.local_ports.freed_as_master_at + (read_number(TIME_WAIT) or 0)
+        return self.exchange.mode is Mode.BACKUP or time.monotonic() < until
 
     def _track_connections(self, needed: bool) -> None:
         """Set the sysctl that plain NAT needs behind some firewalls."""
@@ -521,7 +511,7 @@ class Reconciler:
         """Remove everything owned from the kernel; return what could not be removed."""
         # Stop the state sync first, or the peer would be notified of the end of connections that it
         # now serves.
-        await self.state_sync.remove()
+        await self._state_sync.remove()
         if not self._needs_table(DirectorSpec()):
             return ()
 

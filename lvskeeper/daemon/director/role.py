@@ -17,6 +17,7 @@ from typing import Final, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.director.base.component import Component
 from lvskeeper.daemon.director.reconciler import Reconciler
 from lvskeeper.daemon.director.services.tracked_services import TrackedServices
@@ -43,7 +44,6 @@ from lvskeeper.daemon.ipc.channel import (
     ServiceStates,
     Stop,
     Stopped,
-    SyncRole,
     ToDirector,
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
@@ -243,7 +243,7 @@ class DirectorRole:
         health = await view_health(reconciler.virtual_servers, (), reconciler.table)
         states = health.virtual_servers.items()
         served = tuple(name for name, service in states if service.state in {"up", "weak"})
-        sync = reconciler.state_sync.view(now)
+        sync = reconciler.sync_status.view(now)
         if sync is None or sync.keeps:
             return Readiness(served)
         doubts = "; ".join(sync.doubts) or "it has not caught up with its peer yet"
@@ -369,7 +369,7 @@ class DirectorRole:
         shortage = self._reconciler.health.shortages.current(asyncio.get_running_loop().time())
         return DirectorFitness(
             problem=f"its checks cannot run: {shortage}" if shortage else "",
-            has_connections=self._reconciler.state_sync.has_connections,
+            has_connections=self._reconciler.exchange.outlook.is_filled,
         )
 
     async def _send_services(self) -> None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, final
 import msgspec
 
 from lvskeeper.core.health.evidence import Evidence
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.ipc.requests import AccessRules, Request, Response
 from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
 from lvskeeper.daemon.specs.own_packets import OwnPackets
@@ -77,25 +78,6 @@ class DirectorHeartbeat(msgspec.Struct, frozen=True, tag=True):
 @final
 class Report(msgspec.Struct, frozen=True, tag=True):
     """Supervisor to a role: log the state and the counters of every instance."""
-
-
-@final
-class SyncRole(msgspec.Struct, frozen=True, tag=True):
-    """Router to supervisor to IPVS process: the state that the IPVS sync daemon must follow."""
-
-    master: bool
-    """Send connections instead of receiving them."""
-    others: bool = False
-    """Whether this router is master of another instance."""
-    alone: bool = False
-    """Whether it is master of all instances, so that no peer serves a connection."""
-    masters: int = 0
-    """The number of instances of which it is master."""
-
-    def has_lost(self, before: "SyncRole") -> bool:
-        """Return whether the peer may now serve connections that this director has served."""
-        has_fewer = self.masters < before.masters
-        return has_fewer or self.master < before.master or self.others < before.others
 
 
 @final

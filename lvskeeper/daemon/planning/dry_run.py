@@ -26,6 +26,7 @@ from lvskeeper.core.health.pool_effects import (
     ServerUp,
 )
 from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
@@ -47,7 +48,6 @@ from lvskeeper.daemon.ipc.channel import (
     Report,
     Stop,
     Stopped,
-    SyncRole,
     ToDirector,
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder

@@ -20,6 +20,7 @@ from lvskeeper.core.ipvs.types import (
     ServiceKey,
     TunnelType,
 )
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.specs.common import NOTIFY_TIMEOUT, Fifo, MailSpec, Script
 from lvskeeper.units import Address
 
@@ -220,37 +221,6 @@ class SyncSpec(Struct, frozen=True, omit_defaults=True):
     """Name of the VRRP instance whose state it follows; empty to run both directions."""
     implied: bool = False
     """Whether it runs because ``state_sync`` must keep connections through DR or TUN."""
-
-
-@final
-class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
-    """``state_sync``: conntrackd copies connections to the peer.
-
-    lvskeeper runs conntrackd itself, with an interface, an address, and a peer or a group. Or it
-    uses an external conntrackd, of which it only knows the socket.
-    """
-
-    interface: str = ""
-    address: Address | None = None
-    peer: Address | None = None
-    group: Address | None = None
-    several: bool = False
-    """Whether the group may have more than one peer."""
-    port: int = 3780
-    external: bool = False
-    socket: str = ""
-    hold: float = 3.0
-    """Seconds after a take-over in which packets without a connection are queued; 0 for none."""
-    copy_after: float = 0.0
-    """Seconds that a TCP connection must last before it is copied."""
-    tracks: bool = True
-    """Whether any service needs conntrackd; DR and TUN services need only IPVS's sync daemon."""
-    direct: bool = False
-    """Whether any service has DR or TUN."""
-    may_split: bool = False
-    """Whether each director of a pair can be master of some instances."""
-    by_vrrp: bool = False
-    """Whether this director serves only while it is master of a VRRP instance."""
 
 
 @final

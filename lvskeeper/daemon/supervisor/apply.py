@@ -6,7 +6,8 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.daemon.ipc.channel import Applied, Apply, Failed, Loaded, Stopped, SyncRole
+from lvskeeper.core.sync.role import SyncRole
+from lvskeeper.daemon.ipc.channel import Applied, Apply, Failed, Loaded, Stopped
 from lvskeeper.daemon.ipc.requests import NOTHING
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler

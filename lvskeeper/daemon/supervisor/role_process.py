@@ -9,6 +9,7 @@ from typing import Final, TypeAlias, assert_never, final
 
 import msgspec
 
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.ipc.channel import (
     Applied,
     Apply,
@@ -23,7 +24,6 @@ from lvskeeper.daemon.ipc.channel import (
     ServiceStates,
     Stop,
     Stopped,
-    SyncRole,
 )
 from lvskeeper.daemon.ipc.pending_requests import PendingRequests
 from lvskeeper.daemon.ipc.requests import RequestError, Response, RoleQuestion

@@ -18,6 +18,7 @@ import msgspec
 from msgspec import Struct
 
 from lvskeeper import __version__
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.ipc.channel import (
     DUMP_MODE,
     Applied,
@@ -31,7 +32,6 @@ from lvskeeper.daemon.ipc.channel import (
     NeedReadiness,
     Report,
     ServiceStates,
-    SyncRole,
 )
 from lvskeeper.daemon.ipc.requests import NOTHING, RequestError, Withdraw
 from lvskeeper.daemon.runtime.daemon_number import claim_number

@@ -1,14 +1,14 @@
 """A conntrack entry that no packet matches, and that conntrackd sends with all the others.
 
-:mod:`lvskeeper.core.fullnat.stale_copies` says what its arrival proves.
+:mod:`lvskeeper.core.sync.ownership.missed_ends` says what its arrival proves.
 """
 
 import contextlib
 import secrets
 from typing import Final, final
 
-from lvskeeper.core.fullnat.conntrackd import DEFAULT_PORT
 from lvskeeper.core.ipvs.types import Family, Protocol
+from lvskeeper.core.sync.transfer.conntrackd import DEFAULT_PORT
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.own_entries import LASTING, tuple_of
@@ -17,7 +17,7 @@ from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.netlink import attribute
 from lvskeeper.units import parse_address
 
-ENTRY_TIMEOUT: Final = 3600
+ENTRY_TIMEOUT: Final = 86_400
 """Seconds until a new entry is needed. It is never renewed, because conntrackd would send that."""
 
 _MARK: Final = 8

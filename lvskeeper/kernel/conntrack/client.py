@@ -92,6 +92,12 @@ def protocol_filter(protocol: Protocol) -> bytes:
 
 
 WITH_DESTINATION_NAT: Final = status_filter(DESTINATION_NAT, DESTINATION_NAT)
+_COOKIE: Final = attribute(ENTRY_COOKIE | NESTED, 3 * attribute(COOKIE_NUMBER, bytes(4)))[:8]
+"""What precedes the number of a SYN cookie."""
+_MARKER: Final = attribute(PROTOCOL_NUMBER, bytes((Protocol.UDP,))) + attribute(
+    SOURCE_PORT, bytes(2)
+)
+"""UDP from port 0, as the beacon and the sentinel have it."""
 
 
 class Tracked(NamedTuple):
@@ -173,6 +179,22 @@ class ConntrackClient:
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
         return found
+
+    def count_injected(self) -> int:
+        """Return how many entries conntrackd has created; it walks the whole table."""
+        sequence, count = self._channel.sequence(), 0
+        try:
+            for data in self._channel.stream(request(CT_GET, NLM_F_DUMP, sequence), sequence):
+                plain = data.count(_COOKIE + bytes(4))
+                if plain == data.count(_COOKIE) and _MARKER not in data:
+                    count += plain  # to parse them would take ten times as long
+                    continue
+                for _, _, start, end in messages(data):
+                    found = attributes(data, start + FIRST, end)
+                    count += is_injected(found) and _MARKER not in found[TUPLE_ORIGINAL]
+        except (NetlinkError, NetlinkLostError, CodecError) as error:
+            refuse("connections", error)
+        return count
 
     def forget(self, protocol: Protocol, service: DestKey, server: DestKey) -> int:
         """Delete the entries of *service* that lead to *server*, and no others; return how many.

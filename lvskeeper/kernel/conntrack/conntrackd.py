@@ -8,12 +8,11 @@ import asyncio
 import contextlib
 import os
 import socket
-from enum import IntEnum
 from pathlib import Path
 from struct import Struct, pack
 from typing import Final, final
 
-from lvskeeper.core.fullnat.conntrackd import Figures, parse_figures, takes_path
+from lvskeeper.core.sync.transfer.conntrackd import Figures, Request, parse_figures, takes_path
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.programs import find_program, start_program
 from lvskeeper.kernel.system.safe_paths import open_file
@@ -35,23 +34,6 @@ RENEWED: Final = ("nf_conntrack_udp_timeout_stream", "nf_conntrack_tcp_timeout_e
 """The timeouts of established flows, which every packet renews."""
 
 _CREDENTIALS: Final = Struct("=iII")
-
-
-class Request(IntEnum):
-    """The requests of conntrackd's control socket."""
-
-    KILL = 20
-    STATS = 21
-    SEND_BULK = 22
-    """Send all own connections to the peer again, which restarts their timeouts there."""
-    PULL_FROM_PEER = 23
-    """Ask the peer to send all its connections."""
-    STATS_RUNTIME = 30
-    FLUSH_OWN = 33
-    """Forget the own connections; the kernel's table stays as it is."""
-    STATS_QUEUE = 36
-    RESYNC = 44
-    """Register all entries of the kernel's table as own connections."""
 
 
 _WALKS: Final = frozenset({Request.SEND_BULK, Request.FLUSH_OWN, Request.RESYNC})

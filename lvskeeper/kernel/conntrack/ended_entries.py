@@ -7,9 +7,9 @@ up. It raises :class:`~lvskeeper.errors.OperatorError`.
 from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias
 
-from lvskeeper.core.fullnat.copy_delay import is_uncopied
-from lvskeeper.core.fullnat.ownership import Split
 from lvskeeper.core.ipvs.types import Family, Protocol
+from lvskeeper.core.sync.copy_delay import is_uncopied
+from lvskeeper.core.sync.ownership.split import Split
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.labels import LabelledEntry

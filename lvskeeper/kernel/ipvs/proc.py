@@ -13,10 +13,11 @@ from collections.abc import Iterable, Iterator
 from itertools import islice, takewhile
 from math import inf
 from pathlib import Path
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.ipvs.sync_messages import ListedConnection
 from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.units import Address, format_address
 
@@ -67,19 +68,6 @@ class IpvsTraffic(Struct, frozen=True):
 
     backends: tuple[Backend, ...]
     totals: Totals
-
-
-class ListedConnection(NamedTuple):
-    """The entry of an open connection."""
-
-    protocol: Protocol
-    client: DestKey
-    virtual: DestKey
-    server: DestKey
-    left: int
-    """Seconds until it expires, rounded down."""
-    is_synced: bool
-    """Whether a sync message has created it."""
 
 
 def has_connections() -> bool:

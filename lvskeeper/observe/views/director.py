@@ -395,7 +395,7 @@ class StateSyncView(Struct, frozen=True):
     own: int
     """Connections that this director sends to the peer."""
     from_peer: int
-    """Connections received from the peer, approximately."""
+    """Copies of the peer's connections in this kernel."""
     behind: int
     """Sent messages that the peer has not acknowledged."""
     sent: int

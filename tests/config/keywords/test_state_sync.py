@@ -9,9 +9,9 @@ from support.config.memory_files import MemoryFiles, MemoryHost
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.keywords.state_sync import SOCKET
 from lvskeeper.config.load import Loaded, load
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.compile.router import compile_router
-from lvskeeper.daemon.specs.director import StateSyncSpec
 from lvskeeper.units import parse_address
 
 LINK: Final = "interface eth2\naddress 10.255.0.1\n"

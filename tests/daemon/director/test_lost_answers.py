@@ -17,7 +17,7 @@ from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
-from lvskeeper.daemon.ipc.channel import SyncRole
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.ipc.requests import Override
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.timeout(600)]

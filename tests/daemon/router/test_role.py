@@ -17,6 +17,7 @@ from support.waiting import LIMIT, until
 
 from lvskeeper.core.fullnat.ruleset import Ruleset, render
 from lvskeeper.core.fullnat.takeover_hold import Hold
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec, Start
 from lvskeeper.core.vrrp.tracking.priority import Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.tracking.trackers import ScriptSpec
@@ -32,7 +33,6 @@ from lvskeeper.daemon.ipc.channel import (
     Report,
     Stop,
     Stopped,
-    SyncRole,
 )
 from lvskeeper.daemon.planning.change import Change
 from lvskeeper.daemon.planning.router_reload import compare_router

@@ -16,7 +16,7 @@ from support.pair.joined_pair import (
 from support.traffic.redispatch_scenarios import MAX_WAIT
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.fullnat.sync_readiness import Risk
+from lvskeeper.core.sync.transfer.readiness import Risk
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import Idle
 from lvskeeper.lab.netns import set_sysctls

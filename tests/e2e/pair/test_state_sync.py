@@ -17,9 +17,9 @@ import pytest
 from support.daemon.commands import command
 
 from lvskeeper.cli.client import Client
-from lvskeeper.core.fullnat.conntrackd import MIN_REFRESH_INTERVAL
-from lvskeeper.core.fullnat.second_master import SETTLING_TIME
 from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.core.sync.peer import SETTLING_TIME
+from lvskeeper.core.sync.transfer.resends import MIN_REFRESH_INTERVAL
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.copy_events import DeletedCopies
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST

@@ -9,7 +9,7 @@ from typing import Final
 import pytest
 
 from lvskeeper.cli.client import Client
-from lvskeeper.core.fullnat.stale_copies import READY_TIMEOUT
+from lvskeeper.core.sync.ownership.missed_ends import READY_TIMEOUT
 from lvskeeper.lab.clients.survivors import TIMEOUT
 from lvskeeper.lab.pair import VIP4, WEB
 from lvskeeper.lab.synced import DOWNLOAD, OpenConnections, SyncedPair, wait_until

@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from lvskeeper.core.sync.transfer.conntrackd import Request
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack import conntrackd
-from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
+from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 
 
 @pytest.mark.asyncio

@@ -15,9 +15,9 @@ from lvskeeper.cli.commands.events import line_of
 from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.fullnat.capacity import Load, Place, PoolUse, State
 from lvskeeper.core.fullnat.capacity import Snapshot as Capacity
-from lvskeeper.core.fullnat.sync_readiness import Risk
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.core.ipvs.types import DestKey, Protocol
+from lvskeeper.core.sync.transfer.readiness import Risk
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
 from lvskeeper.observe.status.explain_vrrp import explain_instance

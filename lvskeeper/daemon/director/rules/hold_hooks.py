@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from math import inf
 from typing import Final, final
 
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
-from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.typing_compat import override
 

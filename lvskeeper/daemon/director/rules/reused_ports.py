@@ -1,9 +1,9 @@
-"""Keeps the table of :mod:`lvskeeper.core.fullnat.reused_ports` where copies meet SYN cookies."""
+"""Keeps the table of :mod:`lvskeeper.core.sync.bypass.reused_ports` beside SYN cookies."""
 
 import asyncio
 from typing import final
 
-from lvskeeper.core.fullnat import reused_ports
+from lvskeeper.core.sync.bypass import reused_ports
 from lvskeeper.daemon.director.base.component import Component, Director
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.specs.director import DirectorSpec

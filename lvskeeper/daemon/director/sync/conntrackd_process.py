@@ -9,17 +9,17 @@ import contextlib
 import os
 import signal
 from collections.abc import Callable
-from enum import Enum, auto
+from math import inf
 from pathlib import Path
 from typing import Final, TypeAlias, final
 
-from lvskeeper.core.fullnat.conntrackd import ExchangeRole, Figures, Link, Paths, render
+from lvskeeper.core.sync.spec import StateSyncSpec
+from lvskeeper.core.sync.transfer.conntrackd import Figures, Link, Mode, Paths, Request, render
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.saved_file import write_whole
-from lvskeeper.daemon.specs.director import StateSyncSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.conntrack import conntrackd as kernel
-from lvskeeper.kernel.conntrack.conntrackd import Conntrackd, Request
+from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 from lvskeeper.kernel.conntrack.table_size import entry_limit
 from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events import state_sync as events
@@ -45,37 +45,23 @@ Starter: TypeAlias = Callable[[Path, Path], int]
 
 
 @final
-class State(Enum):
-    """What is known of conntrackd."""
-
-    STOPPED = auto()
-    """No conntrackd is configured."""
-    STARTING = auto()
-    """It has neither answered nor failed under this configuration."""
-    RUNNING = auto()
-    LOST = auto()
-    """It has failed, and no start has succeeded since."""
-
-
-@final
 class ConntrackdProcess:
     """One conntrackd. Only one task at a time may use it."""
 
-    def __init__(self, emit: Emit, run_dir: Path, start: Starter, spare_dir: Path | None) -> None:
+    def __init__(
+        self, emit: Emit, run_dir: Path, spare_dir: Path | None, start: Starter = kernel.start
+    ) -> None:
         """*spare_dir* takes conntrackd's files if *run_dir* is full or read-only."""
         self._emit = emit
         self._launch = start
-        self._run_dir, self._spare_dir = run_dir, spare_dir or run_dir
+        self._folders = run_dir, spare_dir or run_dir
         self._use(run_dir)
-        self.state = State.STOPPED
-        self.part: ExchangeRole | None = None
-        """The role for which conntrackd was started."""
         self.left_out: tuple[Address, ...] = ()
         """The addresses whose connections it does not send after the next :meth:`start`."""
         self.reason = ""
-        """Why it is lost."""
-        self._since = 0.0
-        """When it began to run, or was lost."""
+        """Why it has failed, if no start has succeeded since."""
+        self._since = inf
+        """When it began to run, or failed; infinite before either."""
         self._child = 0
         """Process id of the conntrackd that this process started and has not reaped."""
         self.retry_at_once()
@@ -87,6 +73,10 @@ class ConntrackdProcess:
         self._own = Conntrackd(Path(self._paths.socket))
         self.control = self._own
 
+    @property
+    def _has_run(self) -> bool:
+        return self._since < inf and not self.reason
+
     def retry_at_once(self) -> None:
         """Forget the pauses after earlier failures."""
         self._backoff, self.next_try = Backoff(*PAUSES, stable_after=0.0), 0.0
@@ -96,27 +86,27 @@ class ConntrackdProcess:
         if spec is None or spec.external:
             await self._end()
         self.control = Conntrackd(Path(spec.socket)) if spec and spec.external else self._own
-        self.state = State.STOPPED if spec is None else State.STARTING
+        self.reason, self._since = "", inf
 
-    async def start(self, spec: StateSyncSpec, part: ExchangeRole) -> Figures:
-        """Start or adopt conntrackd, or restart it for another *part*; return its first figures.
+    async def start(self, spec: StateSyncSpec, mode: Mode) -> Figures:
+        """Start or adopt conntrackd, or restart it for another *mode*; return its first figures.
 
         Raises :class:`OperatorError`.
         """
-        how = "external" if spec.external else await self._start_own(spec, part)
+        how = "external" if spec.external else await self._start_own(spec, mode)
         figures = await self.control.figures()
-        if self.state is not State.RUNNING:
+        if not self._has_run:
             self._since = asyncio.get_running_loop().time()
             self._emit(events.StateSyncStarted(how, link_text(spec)))
-        self.state, self.reason, self.part = State.RUNNING, "", part
+        self.reason = ""
         return figures
 
     def lose(self, error: OperatorError, now: float) -> None:
         """Record that conntrackd has failed, report that once, and set :attr:`next_try`."""
-        pause = self._backoff.next(now - self._since if self.state is State.RUNNING else 0.0)
-        self.reason, self.next_try = error.message, now + pause
-        if self.state is not State.LOST:
-            self.state, self._since = State.LOST, now
+        pause = self._backoff.next(now - self._since if self._has_run else 0.0)
+        before, self.reason, self.next_try = self.reason, error.message, now + pause
+        if not before:
+            self._since = now
             reason = f"{error.message}. {error.hint}" if error.hint else error.message
             self._emit(events.StateSyncLost(reason, f"in {format_duration(pause)}"))
 
@@ -135,48 +125,51 @@ class ConntrackdProcess:
             if self._log.stat().st_size > LOG_LIMIT:
                 write_file(self._log, b"")
 
-    async def _start_own(self, spec: StateSyncSpec, part: ExchangeRole) -> str:
+    async def _start_own(self, spec: StateSyncSpec, mode: Mode) -> str:
         await self._kill_stuck()
         if self._own.process():
-            if _read(self._config) == self._text(spec, part):
+            if _read(self._config) == self._text(spec, mode):
                 return "adopted"
-            await self._end(quiet=self.state is State.RUNNING)
+            await self._end(quiet=self._has_run)
         if self._child:
             # The child's request queue is so full that it accepts no connection. It still occupies
             # its port, so no other conntrackd can start.
             reason = f"conntrackd at {self._paths.socket}: it does not answer"
             raise OperatorError(reason, status=ExitStatus.KERNEL)
         try:
-            self._write_files(self._run_dir, spec, part)
+            self._write_files(self._folders[0], spec, mode)
         except OSError:  # a full disk must not end state sync: each take-over starts conntrackd
-            self._write_files(self._spare_dir, spec, part)
+            self._write_files(self._folders[1], spec, mode)
         # A vfork takes some milliseconds, so do it outside the event loop.
         self._child = await asyncio.to_thread(self._launch, self._config, self._log)
         await self._await_answer(self._child)
         kernel.lower_priority(self._child)
         return "started"
 
-    def _write_files(self, folder: Path, spec: StateSyncSpec, part: ExchangeRole) -> None:
+    def _write_files(self, folder: Path, spec: StateSyncSpec, mode: Mode) -> None:
         self._use(folder)
         # A killed conntrackd leaves its lock file, which would keep a new one from starting.
         remove(self._paths.lock)
-        write_whole(self._config, os.fsencode(self._text(spec, part)), mode=0o644)
+        write_whole(self._config, os.fsencode(self._text(spec, mode)), mode=0o644)
 
-    def _text(self, spec: StateSyncSpec, part: ExchangeRole) -> str:
+    def _text(self, spec: StateSyncSpec, mode: Mode) -> str:
         hides = bool(spec.copy_after)
-        return render(link_of(spec), self._paths, entry_limit(), part, self.left_out, hides=hides)
+        return render(link_of(spec), self._paths, entry_limit(), mode, self.left_out, hides=hides)
 
     async def _kill_stuck(self) -> None:
         """Kill a conntrackd that has not answered for too long; it would not end by itself."""
         process = self._child or self._own.process()
         now = asyncio.get_running_loop().time()
-        if not (process and self.state is State.LOST and now - self._since >= STUCK_TIMEOUT):
+        if not (process and self.reason and now - self._since >= STUCK_TIMEOUT):
             return
         with contextlib.suppress(ProcessLookupError):
             os.kill(process, signal.SIGKILL)
+        await self._await_end()
+
+    async def _await_end(self) -> None:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(END_TIMEOUT):
-                while self._child or self._own.process():
+                while self._child or self._own.process():  # it may not be a child
                     await asyncio.sleep(POLL_INTERVAL)
                     self.reap()
 
@@ -209,11 +202,7 @@ class ConntrackdProcess:
             return
         with contextlib.suppress(OperatorError):
             await self._own.query(Request.KILL)
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(END_TIMEOUT):
-                while self._child or self._own.process():  # it may not be a child
-                    await asyncio.sleep(POLL_INTERVAL)
-                    self.reap()
+        await self._await_end()
         if not quiet:
             self._emit(events.StateSyncStopped())
 

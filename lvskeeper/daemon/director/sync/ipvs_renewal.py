@@ -1,6 +1,6 @@
 """Renews the entries of IPVS whose connections bypass it, and ends silent ones in its place.
 
-:mod:`lvskeeper.core.fullnat.renewal` has the reasons.
+:mod:`lvskeeper.core.sync.bypass.renewal` has the reasons.
 """
 
 import asyncio
@@ -11,13 +11,15 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Final, final
 
-from lvskeeper.core.fullnat.conntrackd import refresh_pause
-from lvskeeper.core.fullnat.renewal import Plan, Renewals, Sighting, short_lived
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import DestKey, Protocol
+from lvskeeper.core.sync.bypass.removed_servers import has_server
+from lvskeeper.core.sync.bypass.renewal import Plan, Sighting, short_lived
+from lvskeeper.core.sync.exchange import Exchange
+from lvskeeper.core.sync.transfer.resends import refresh_pause
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup, has_server
+from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.director.sync.tracked_connections import (
     forget,
     prolong,
@@ -25,7 +27,6 @@ from lvskeeper.daemon.director.sync.tracked_connections import (
     sightings,
     still_unused,
 )
-from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import shortest_timeout
@@ -52,48 +53,19 @@ SCTP_TIMEOUT: Final = 900
 class IpvsRenewal(Component):
     """Makes the passes over one protocol's conntrack entries, in a pair with ``state_sync``."""
 
-    def __init__(self, director: Director, sync: IpvsSync, protocol: Protocol) -> None:
+    def __init__(
+        self, director: Director, exchange: Exchange, sync: IpvsSync, protocol: Protocol
+    ) -> None:
         super().__init__(director)
-        self._sync, self._protocol = sync, protocol
-        self._renewals = Renewals()
-        self._role: SyncRole | None = None
-        self._has_changed = self._has_left = False
-        """What has happened to the role since the last pass began."""
-        self._is_needed = self._has_failed = False
-        self._is_first_pass = self._must_adopt = False
+        self._exchange, self._sync, self._protocol = exchange, sync, protocol
+        self._renewals = exchange.renewals[protocol]
+        self._has_failed = False
         self._closed = threading.Event()
-
-    def follow_role(self, role: SyncRole) -> None:
-        """Note the state of VRRP; there is no pass before the first."""
-        old = self._role or role
-        self._has_changed |= self._role is None or old != role
-        self._has_left |= role.has_lost(old)
-        self._role = role
-
-    def follow_take_over(self) -> None:
-        """Make the first pass of a new master, although the role has not changed."""
-        self._has_changed = True
-
-    def restart_silence(self) -> None:
-        """Note that the peer may have got the packets until now."""
-        self._renewals.restart_silence(time.monotonic())
-
-    def adopt_copies(self) -> None:
-        """Note that copies may have replaced this director's entries without a change of role."""
-        self._must_adopt = True
-
-    @property
-    def is_behind_role(self) -> bool:
-        """Whether it has yet to read connection tracking in the current role."""
-        return self._is_needed and (self._has_changed or self._is_first_pass)
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
-        sync, keys = (
-            spec.state_sync,
-            (key for virtual in spec.virtual_servers for key in virtual.keys),
-        )
-        self._is_needed = bool(sync and sync.tracks and sync.by_vrrp) and any(
+        keys = (key for virtual in spec.virtual_servers for key in virtual.keys)
+        self._renewals.is_needed = bool(spec.state_sync and spec.state_sync.is_pair) and any(
             key.fwmark or key.protocol == self._protocol for key in keys
         )
 
@@ -111,21 +83,15 @@ class IpvsRenewal(Component):
             await asyncio.sleep(RETRY_INTERVAL)
 
     async def _renew(self) -> None:
-        if not (self._is_needed and self._role):
+        if not (self._renewals.is_needed and self._exchange.role.is_known):
             self._has_failed = False
             return
         async with self._sync.revising[self._protocol]:
-            await self._do_what_is_due(self._role)
+            await self._do_what_is_due()
 
-    async def _do_what_is_due(self, role: SyncRole) -> None:
+    async def _do_what_is_due(self) -> None:
         timeouts, now = self._director.client.timeouts(), time.monotonic()
-        if self._has_changed:
-            self._renewals.follow_role(now, has_left=self._has_left, is_alone=role.alone)
-            self._has_changed = self._has_left = False
-            self._is_first_pass = True
-        if self._must_adopt:
-            self._must_adopt = False
-            self._renewals.adopt()
+        self._renewals.follow(self._exchange.moves)
         known = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
         timeout = known.get(self._protocol, SCTP_TIMEOUT)
         if self._has_failed or self._renewals.is_due(timeout, now):
@@ -144,7 +110,8 @@ class IpvsRenewal(Component):
             await self._sync.send_to_own_kernel((), still_unused(dropped))
 
     async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
-        renewals, serves, is_synced = self._renewals, self._serves, self._sync.brings_entries()
+        renewals, is_synced = self._renewals, self._sync.brings_entries()
+        serves = self._exchange.role.vrrp.serves
         # Only `copy_after` copies connections in the middle of a transfer as a rule.
         delays = self._protocol is Protocol.TCP and spec.state_sync and spec.state_sync.copy_after
 
@@ -156,7 +123,7 @@ class IpvsRenewal(Component):
                 found = sightings(spec, self._protocol, only_copies=serves and not renewals.adopts)
             # A failed dump must not leave half a pass.
             found = list(takewhile(lambda _: not self._closed.is_set(), found))
-            if delays and serves and self._is_first_pass:
+            if delays and serves and renewals.is_first_pass:
                 prolong(short_lived(found, lifetime, time.monotonic()), int(lifetime))
             if found and renewals.is_starting and self._protocol is Protocol.TCP:
                 renewals.adopt_ended(found, _seconds_left(), now)
@@ -173,10 +140,9 @@ class IpvsRenewal(Component):
             )
 
         made = await asyncio.to_thread(plan)
-        self._is_first_pass = False
         if self._closed.is_set():
             return
-        if made.silent and not self._has_changed:
+        if made.silent and not renewals.is_behind(self._exchange.moves):
             await asyncio.to_thread(forget, made.silent)
         renewed = made.renew
         if renewed and self._protocol is Protocol.UDP:
@@ -192,10 +158,6 @@ class IpvsRenewal(Component):
         table = {key: client.destinations(key) for key in client.find(set(keys.values()))}
         served = {path for path, key in keys.items() if has_server(table.get(key, ()), path[1])}
         return [flow for flow in flows if (flow.virtual, flow.server) in served]
-
-    @property
-    def _serves(self) -> bool:
-        return self._role is not None and (self._role.master or self._role.others)
 
 
 def _seconds_left() -> dict[tuple[DestKey, DestKey], int]:

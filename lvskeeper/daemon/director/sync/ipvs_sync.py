@@ -13,11 +13,11 @@ from msgspec.structs import replace
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.core.ipvs.sync_messages import OpenConnection, encode_connections, encode_probe
 from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.core.sync.role import Role
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ruleset import leaves_nat_to_ipvs
 from lvskeeper.daemon.director.base.sync_file import SyncFile
 from lvskeeper.daemon.director.sync.ipvs_link import IpvsLink
-from lvskeeper.daemon.ipc.channel import SyncRole
 from lvskeeper.daemon.specs.director import DirectorSpec, SyncSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
@@ -47,12 +47,10 @@ class IpvsSync(Component):
     daemon sends while the instance is master, and receives otherwise.
     """
 
-    def __init__(self, director: Director) -> None:
+    def __init__(self, director: Director, role: Role) -> None:
         super().__init__(director)
         self._spec: SyncSpec | None = None
-        self.role = SyncRole(master=False)
-        """The state of VRRP; :meth:`after_table` applies it."""
-        self._seen_role, self._role_since = self.role, time.monotonic()
+        self._role: Final = role
         self._sending = asyncio.Lock()
         self.revising: Final = {protocol: asyncio.Lock() for protocol in Protocol}
         """Keeps a renewal from reviving an entry that was ended after its reading of conntrack."""
@@ -200,7 +198,7 @@ class IpvsSync(Component):
         sync = self._director.spec.state_sync
         if not (sync and sync.may_split and (sync.direct or self.carries_nat)):
             return False
-        return self.role.others and self._directions() == {SyncState.BACKUP}
+        return self._role.vrrp.others and self._directions() == {SyncState.BACKUP}
 
     async def _restore_daemons(self) -> None:
         """Start daemons that another program has stopped, or whose device was created again."""
@@ -216,23 +214,21 @@ class IpvsSync(Component):
             self._drop_link()
         if daemon is not None:
             self._link = self._link or IpvsLink(daemon)
-            serves = sync and sync.by_vrrp and (self.role.master or self.role.others)
+            serves = sync and sync.by_vrrp and self._role.vrrp.serves
             self._link.exchange_beats(
                 ready=not self.lacking, complete_since=self._expired_at if serves else inf
             )
 
     async def _fill_peers(self) -> None:
-        spec, role = self._director.spec, self.role
-        if role != self._seen_role:
-            self._seen_role, self._role_since = role, time.monotonic()
+        spec, role = self._director.spec, self._role.vrrp
         if self._link is not None and spec.state_sync is not None:
             is_pair = spec.state_sync.by_vrrp
             await self._link.fill_peers(
                 spec,
                 self._director.client.timeouts(),
-                serving=role.master or role.others or not is_pair,
+                serving=role.serves or not is_pair,
                 carries_nat=self.carries_nat,
-                split_since=self._role_since if is_pair and not role.alone else inf,
+                split_since=self._role.changed_at if is_pair and not role.alone else inf,
             )
 
     def _drop_link(self) -> None:
@@ -245,7 +241,7 @@ class IpvsSync(Component):
             return frozenset()
         if not self._spec.follows:
             return BOTH
-        return frozenset({SyncState.MASTER if self.role.master else SyncState.BACKUP})
+        return frozenset({SyncState.MASTER if self._role.vrrp.master else SyncState.BACKUP})
 
     def _start_and_stop(self, client: IpvsClient) -> None:
         wanted = {

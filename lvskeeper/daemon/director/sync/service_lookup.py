@@ -1,16 +1,10 @@
 """Finds the service of a connection: neither IPVS's list nor connection tracking names it."""
 
-from collections.abc import Container
 from typing import final
 
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec
-
-
-def has_server(servers: Container[DestKey], server: DestKey) -> bool:
-    """Return whether a connection's *server* is among the *servers* of its service in IPVS."""
-    return server in servers or DestKey(server.address, 0) in servers
 
 
 @final

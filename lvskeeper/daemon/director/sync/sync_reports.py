@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 from typing import Final, final
 
-from lvskeeper.core.fullnat.conntrackd import Figures
-from lvskeeper.core.fullnat.sync_readiness import Risk
+from lvskeeper.core.sync.transfer.conntrackd import Figures
+from lvskeeper.core.sync.transfer.readiness import Risk
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.director import StateSyncView

@@ -1,98 +1,119 @@
 """Says whether a fail-over would keep the connections, in the status and in the log."""
 
+import asyncio
+import contextlib
+import time
 from collections.abc import Callable
 from math import inf, isfinite
-from typing import Final, NamedTuple, final
+from typing import Final, final
 
-from lvskeeper.core.fullnat.conntrackd import ExchangeRole, Figures
-from lvskeeper.core.fullnat.sync_readiness import Facts, Outlook
-from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess, State, link_text
+from msgspec.structs import replace
+
+from lvskeeper.core.sync.effects import News
+from lvskeeper.core.sync.exchange import NO_SYNC, Exchange
+from lvskeeper.core.sync.peer import PEER_TIMEOUT
+from lvskeeper.core.sync.transfer.readiness import Facts
+from lvskeeper.daemon.director.base.component import Component, Director
+from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
+from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess, link_text
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-from lvskeeper.daemon.director.sync.sync_reports import describe_risks, full_report
+from lvskeeper.daemon.director.sync.sync_reports import ErrorReport, describe_risks, full_report
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
-from lvskeeper.daemon.director.sync.young_connections import YoungConnections
-from lvskeeper.daemon.specs.director import StateSyncSpec
+from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import state_sync as events
-from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import StateSyncView
+from lvskeeper.observe.views.director import IpvsProcessView, StateSyncView
+from lvskeeper.typing_compat import override
+from lvskeeper.units import format_duration
 
-READY_DELAY: Final = 3.5
-"""Seconds until the master knows that a backup is ready; it refuses a handover before that."""
-
-
-@final
-class Exchange(NamedTuple):
-    """The state of the exchange with the peer's conntrackd."""
-
-    spec: StateSyncSpec
-    figures: Figures
-    figures_at: float
-    peer: bool | None
-    active: bool | None
-    wanted_part: ExchangeRole
-    from_peer: int
-    withholds: bool
-    copies_nat: bool
+COUNT_TIMEOUT: Final = 0.3
+"""Seconds for which the status waits for a count of the copies; then it shows the last one."""
+COUNT_SHARE: Final = 0.01
 
 
 @final
-class SyncStatus:
-    """Reads the state of conntrackd and of the sync daemons, and changes neither."""
+class SyncStatus(Component):
+    """Reads the state of conntrackd and of the sync daemons; *held* counts the held packets."""
 
     def __init__(
         self,
-        emit: Emit,
+        director: Director,
+        exchange: Exchange,
         process: ConntrackdProcess,
         ipvs: IpvsSync,
-        young: YoungConnections,
+        *,
+        is_late: Callable[[], bool],
         held: Callable[[], Held | None],
     ) -> None:
-        self._emit, self._process, self._ipvs, self._young = emit, process, ipvs, young
-        self._holds = TakeoverHoldReport(emit, held)
-        self.outlook = Outlook()
-        self._ready_at = -inf
+        super().__init__(director)
+        self.exchange, self._process, self._ipvs, self._is_late = exchange, process, ipvs, is_late
+        self.errors, self._holds = ErrorReport(self._emit), TakeoverHoldReport(self._emit, held)
+        self._copies_nat = False
+        self._copies, self._next_count = inf, -inf
 
-    def update(self, exchange: Exchange, now: float) -> None:
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        self._copies_nat = copies_nat(spec)
+
+    def update(self, now: float) -> None:
         """Judge the result of a poll, and report a change."""
+        exchange, ipvs = self.exchange, self._ipvs
         self._holds.poll(now)
-        spec, ipvs = exchange.spec, self._ipvs
+        self.errors.poll(exchange.figures, now)
         facts = Facts(
-            running=self._process.state is State.RUNNING,
-            peer=exchange.peer,
+            running=exchange.is_running,
+            peer=exchange.peer.is_present,
             figures=exchange.figures,
             unsynced=ipvs.lacking,
-            tracks=spec.tracks,
-            direct=ipvs.reaches_peer if spec.direct or ipvs.carries_nat else True,
-            delayed=self._young.is_late,
+            tracks=exchange.spec.tracks,
+            direct=ipvs.reaches_peer if exchange.spec.direct or ipvs.carries_nat else True,
+            delayed=self._is_late(),
             entries=entries(),
-            untracked=exchange.copies_nat and read_number(COPIES.name) == 0,
-            withholds=exchange.withholds,
+            untracked=self._copies_nat and read_number(COPIES.name) == 0,
+            withholds=exchange.cache.withheld is not None,
         )
-        has_changed = self.outlook.on_poll(facts, now)
-        if not self.outlook.is_filled:
-            self._ready_at = now + READY_DELAY
-        if not has_changed:
-            return
-        if self.outlook.risks:
-            self._emit(events.StateSyncCuts("; ".join(self._describe_risks(spec))))
-        else:
-            self._emit(events.StateSyncKeeps(exchange.figures.own))
+        if exchange.outlook.on_poll(facts, now):
+            risks, own = "; ".join(self._risks()), exchange.figures.own
+            self._emit(events.StateSyncCuts(risks) if risks else events.StateSyncKeeps(own))
 
-    def view(self, exchange: Exchange, now: float) -> StateSyncView:
-        """Return the state at the time *now*."""
-        figures, read_at = exchange.figures, exchange.figures_at
+    @override
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
+        if self.exchange.has_peers_copies and time.monotonic() >= self._next_count:
+            await asyncio.wait({self._count()}, timeout=COUNT_TIMEOUT)
+        return replace(view, state_sync=self.view(view.taken))
+
+    def _count(self) -> asyncio.Future[None]:
+        def count() -> None:
+            began = time.thread_time()
+            with contextlib.suppress(OperatorError), contextlib.closing(ConntrackClient()) as table:
+                self._copies = table.count_injected()
+            self._next_count = time.monotonic() + (time.thread_time() - began) / COUNT_SHARE
+
+        self._next_count = inf
+        return asyncio.get_running_loop().run_in_executor(None, count)
+
+    @property
+    def _from_peer(self) -> int:
+        return int(min(self._copies, entries()))
+
+    def view(self, now: float) -> StateSyncView | None:
+        """Return the state at the time *now*; ``None`` if state sync is not configured."""
+        exchange, figures = self.exchange, self.exchange.figures
+        if exchange.spec is NO_SYNC:
+            return None
         return StateSyncView(
             link=link_text(exchange.spec),
-            age=max(0.0, now - read_at) if isfinite(read_at) else None,
-            running=self._process.state is State.RUNNING,
-            peer=exchange.peer,
-            active=exchange.active,
-            keeps=self._keeps(exchange),
-            doubts=self._describe_risks(exchange.spec),
+            age=max(0.0, now - exchange.read_at) if isfinite(exchange.read_at) else None,
+            running=exchange.is_running,
+            peer=exchange.peer.is_present,
+            active=exchange.role.vrrp.master if exchange.role.is_known else None,
+            keeps=exchange.keeps,
+            doubts=self._risks(),
             own=figures.own,
-            from_peer=exchange.from_peer,
+            from_peer=self._from_peer if exchange.has_peers_copies else 0,
             behind=figures.unconfirmed,
             sent=figures.sent,
             received=figures.received,
@@ -103,30 +124,27 @@ class SyncStatus:
             ipvs=self._ipvs.running,
         )
 
-    def report(self, exchange: Exchange) -> None:
-        """Report all figures."""
-        view = self.view(exchange, exchange.figures_at)
-        self._emit(full_report(view, exchange.figures, entries()))
+    @override
+    def report(self) -> None:
+        if (view := self.view(time.monotonic())) is not None:
+            self._emit(full_report(view, self.exchange.figures, entries()))
 
-    def report_take_over(self, exchange: Exchange, now: float) -> None:
-        """Report what a new master has received."""
-        spec = exchange.spec
-        self._emit(
-            events.StateSyncTookOver(
-                exchange.from_peer, exchange.figures.own, self._ipvs.running,
-                self._holds.begin(spec.hold, now), "; ".join(self._describe_risks(spec)),
+    def report_news(self, news: News) -> None:
+        """Log *news*; a take-over follows when its copies are counted."""
+        own = self.exchange.figures.own
+        if news is News.PEER_FOUND:
+            self._emit(events.StateSyncPeerFound(own))
+        elif news is News.PEER_LOST:
+            self._emit(events.StateSyncPeerLost(format_duration(PEER_TIMEOUT), own))
+        elif news is News.WITHHOLDS:
+            self._emit(events.StateSyncWithholds(own))
+        elif news is News.TOOK_OVER:
+            hold = self._holds.begin(self.exchange.spec.hold, time.monotonic())
+            rest = own, self._ipvs.running, hold, "; ".join(self._risks())
+            self._count().add_done_callback(
+                lambda _: self._emit(events.StateSyncTookOver(self._from_peer, *rest))
             )
-        )  # fmt: skip
 
-    def _keeps(self, exchange: Exchange) -> bool | None:
-        """Return ``None`` if no risk is known, but a new role is not yet in effect."""
-        if self.outlook.risks:
-            return False
-        part, is_running = self._process.part, self._process.state is State.RUNNING
-        waits = is_running and exchange.spec.tracks and exchange.wanted_part is not part
-        waits |= part is ExchangeRole.BACKUP and exchange.figures_at < self._ready_at
-        return None if waits or self.outlook.risks is None else True
-
-    def _describe_risks(self, spec: StateSyncSpec) -> tuple[str, ...]:
-        risks, failure = self.outlook.risks or (), self._process.reason
-        return tuple(describe_risks(risks, failure, self._ipvs.way, delays=bool(spec.copy_after)))
+    def _risks(self) -> tuple[str, ...]:
+        risks, delays = self.exchange.outlook.risks or (), bool(self.exchange.spec.copy_after)
+        return tuple(describe_risks(risks, self._process.reason, self._ipvs.way, delays=delays))

@@ -4,11 +4,12 @@ import contextlib
 import time
 from collections.abc import Iterable, Iterator
 from functools import cache
+from math import inf
 
-from lvskeeper.core.fullnat.ownership import Split
-from lvskeeper.core.fullnat.renewal import Sighting
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import TRANSLATING, Protocol
+from lvskeeper.core.sync.bypass.renewal import Sighting
+from lvskeeper.core.sync.ownership.split import Split
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -33,12 +34,14 @@ def sightings(spec: DirectorSpec, protocol: Protocol, *, only_copies: bool) -> I
                 yield Sighting(connection, entry.is_copy, entry.has_ended, expires_at, may_end)
 
 
-def copies_of_peer(spec: DirectorSpec) -> Iterator[Sighting]:
+def copies_of_peer(spec: DirectorSpec, until: float = inf) -> Iterator[Sighting]:
     """Yield the TCP copies, except to this machine's addresses, which even a backup may serve."""
     is_own = cache(is_own_address)
     for seen in sightings(spec, Protocol.TCP, only_copies=True):
         if not is_own(seen.connection.virtual.address):
             yield seen
+            if time.monotonic() > until:
+                return
 
 
 def still_unused(connections: Iterable[OpenConnection]) -> Iterator[OpenConnection]:

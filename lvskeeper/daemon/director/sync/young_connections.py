@@ -1,6 +1,6 @@
 """Has conntrackd copy the connections that have lasted for ``copy_after``.
 
-:mod:`lvskeeper.core.fullnat.copy_delay` explains how.
+:mod:`lvskeeper.core.sync.copy_delay` explains how.
 """
 
 import asyncio
@@ -15,11 +15,11 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
-from lvskeeper.core.fullnat import copy_delay
-from lvskeeper.core.fullnat.copy_delay import Sweeps
-from lvskeeper.core.fullnat.hiding import MAX_TIME_WAIT
 from lvskeeper.core.fullnat.timed_sets import ALIVE, CLOCK_TOLERANCE
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol
+from lvskeeper.core.sync import copy_delay
+from lvskeeper.core.sync.copy_delay import Sweeps
+from lvskeeper.core.sync.transfer.hiding import MAX_TIME_WAIT
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import ExitStatus, OperatorError

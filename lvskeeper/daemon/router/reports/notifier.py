@@ -6,9 +6,10 @@ from typing import Final, Literal, TypeAlias, assert_never, final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.states import Cause, State
-from lvskeeper.daemon.ipc.channel import Mail, SyncRole
+from lvskeeper.daemon.ipc.channel import Mail
 from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY
 from lvskeeper.daemon.notify.fifos import Fifos
 from lvskeeper.daemon.notify.script_events import how_it_failed, script_events, waiting_event

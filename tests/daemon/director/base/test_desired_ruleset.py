@@ -7,6 +7,7 @@ from lvskeeper.core.fullnat.ruleset import Source
 from lvskeeper.core.fullnat.synproxy import SynProxy
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.director.base.desired_ruleset import (
     EMPTY,
     copies_nat,
@@ -21,7 +22,6 @@ from lvskeeper.daemon.specs.director import (
     LocalAddressSpec,
     PoolSpec,
     RealServerSpec,
-    StateSyncSpec,
     SyncSpec,
     SynProxySpec,
     TcpDefence,

@@ -11,13 +11,13 @@ from support.networks.fullnat_net import empty_namespace, run
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
     LocalAddressSpec,
     PoolSpec,
     RealServerSpec,
-    StateSyncSpec,
     SynProxySpec,
     VirtualServerSpec,
 )

@@ -15,6 +15,7 @@ from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.director.rules import nft_ruleset as fullnat
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.router.addresses.packet_hold import PacketHold
@@ -25,7 +26,6 @@ from lvskeeper.daemon.specs.director import (
     LocalAddressSpec,
     PoolSpec,
     RealServerSpec,
-    StateSyncSpec,
     SynProxySpec,
     TcpDefence,
     VirtualServerSpec,

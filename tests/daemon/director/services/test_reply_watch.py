@@ -16,14 +16,10 @@ from lvskeeper.core.ipvs.types import (
     Service,
     ServiceKey,
 )
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.director.services import reply_watch
 from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
-from lvskeeper.daemon.specs.director import (
-    DirectorSpec,
-    RealServerSpec,
-    StateSyncSpec,
-    VirtualServerSpec,
-)
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import parse_address

@@ -5,13 +5,9 @@ from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Source
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.director.sync.check_sources import check_sources
-from lvskeeper.daemon.specs.director import (
-    DirectorSpec,
-    RealServerSpec,
-    StateSyncSpec,
-    VirtualServerSpec,
-)
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.units import format_address, parse_address
 
 VIP, SERVER = parse_address("127.0.0.10"), parse_address("127.0.0.21")

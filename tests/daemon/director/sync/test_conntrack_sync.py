@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -25,6 +26,7 @@ from support.pair.sync_pair import (
     LOSS,
     PORTS,
     PROXIED,
+    SERVER_ADDRESS,
     SYNC,
     SYNC_DEVICE,
     VIP,
@@ -36,16 +38,22 @@ from support.pair.sync_pair import (
 )
 from support.waiting import LIMIT, until
 
-from lvskeeper.core.fullnat import conntrackd as pure
-from lvskeeper.core.fullnat import copy_delay, hiding, reused_ports, sync_readiness
 from lvskeeper.core.fullnat.nft_parts import TABLE
-from lvskeeper.core.fullnat.sync_readiness import Risk
-from lvskeeper.daemon.director.sync import conntrack_sync, conntrackd_process
+from lvskeeper.core.sync import copy_delay, peer
+from lvskeeper.core.sync.bypass import reused_ports
+from lvskeeper.core.sync.exchange import Exchange
+from lvskeeper.core.sync.role import SyncRole
+from lvskeeper.core.sync.spec import StateSyncSpec
+from lvskeeper.core.sync.transfer import conntrackd as pure
+from lvskeeper.core.sync.transfer import hiding, readiness, resends
+from lvskeeper.core.sync.transfer.readiness import Risk
+from lvskeeper.daemon.director.sync import conntrackd_process
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
+from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
+from lvskeeper.daemon.director.sync.sync_status import SyncStatus
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
-from lvskeeper.daemon.ipc.channel import SyncRole
-from lvskeeper.daemon.specs.director import DirectorSpec, StateSyncSpec
+from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.beacon import Beacon
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -91,12 +99,16 @@ class Side:
         self.events: list[Event] = []
         self._pair, self._side = pair, side
         director = director_for(self.events.append, self.folder)
-        self.young = YoungConnections(
-            director, lambda: self.keeper.sends, lambda: self.keeper.allows_hiding
+        self.exchange = exchange = Exchange()
+        self.young = young = YoungConnections(
+            director, lambda: exchange.sends, lambda: self.allows_hiding
         )
-        self.keeper = ConntrackSync(
-            director, IpvsSync(director), self.young, held=self._held, start=self._start
+        process = ConntrackdProcess(self.events.append, self.folder, None, self._start)
+        ipvs = IpvsSync(director, exchange.role)
+        self.status = SyncStatus(
+            director, exchange, process, ipvs, is_late=lambda: young.is_late, held=self._held
         )
+        self.keeper = ConntrackSync(director, process, young, self.status)
         self._wanted: StateSyncSpec | None = spec(side, **more)
         self._task = asyncio.create_task(self._poll_forever())
 
@@ -124,12 +136,16 @@ class Side:
             await asyncio.sleep(0.1)
 
     @property
+    def allows_hiding(self):
+        return self.exchange.allows_hiding(time.monotonic())
+
+    @property
     def names(self) -> list[str]:
         return [event.NAME for event in self.events]
 
     @property
     def view(self) -> StateSyncView:
-        view = self.keeper.view(asyncio.get_running_loop().time())
+        view = self.status.view(asyncio.get_running_loop().time())
         assert view is not None
         return view
 
@@ -199,7 +215,7 @@ def run(work: Coroutine[Any, Any, None]) -> None:
 def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
+    monkeypatch.setattr(peer, "PEER_TIMEOUT", SILENCE)
 
     async def work() -> None:
         async with serving(pair) as servers, both(pair) as sides:
@@ -225,12 +241,11 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             os.kill(sides["a"].process(), signal.SIGKILL)
             pair.cut("a")
             pair.serve_by("b")
-            with pair.inside("b"):
-                sides["b"].keeper.follow_role(SyncRole(master=True))
+            sides["b"].keeper.follow_role(SyncRole(master=True))
+            await until(lambda: sides["b"].reported(events.StateSyncTookOver))
             (took_over,) = sides["b"].reported(events.StateSyncTookOver)
             assert (took_over.own, took_over.hold, took_over.doubts) == (0, "3.0 s", "")
-            # The connections of the sync link count too.
-            assert len(flows) <= took_over.known <= len(flows) + 3
+            assert took_over.known == len(flows)
             assert await survivors() == len(flows)
             await until(lambda: sides["b"].reported(events.StateSyncHoldEnded))
             await until(lambda: "state_sync_peer_lost" in sides["b"].names)
@@ -244,7 +259,8 @@ def test_connections_of_all_kinds_survive_a_fail_over_and_the_fail_back(
             for flow in flows:
                 await flow.close()
 
-    run(work())
+    with pair.inside("b"):
+        run(work())
 
 
 def test_a_conntrackd_that_runs_is_adopted(pair: Pair) -> None:
@@ -369,7 +385,7 @@ def test_a_big_table_is_taken_as_own(pair: Pair) -> None:
         side = Side(pair, "a")
         side.keeper.follow_role(SyncRole(master=True))
         try:
-            await until(lambda: side.keeper.view(0.0) and side.view.age is not None)
+            await until(lambda: side.status.view(0.0) and side.view.age is not None)
             await until(lambda: side.view.own >= MANY)
             assert side.reported(events.StateSyncStarted)
         finally:
@@ -427,22 +443,38 @@ def test_who_gives_up_forgets_and_takes_nothing_from_either_kernel(pair: Pair) -
     run(work())
 
 
-def test_a_backup_counts_as_the_peers_what_conntrackd_takes_for_its_own(
-    pair: Pair, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(conntrack_sync, "entries", lambda: pair.entries("b"))
-
+@pytest.mark.parametrize("port", [ECHO, ECHO + PROXIED])
+def test_a_backup_counts_only_copies_even_if_conntrackd_takes_them_for_its_own(pair, port):
     async def work() -> None:
         async with serving(pair) as servers, both(pair) as sides:
-            flow = Flow(pair, servers, ECHO, 0)
-            await flow.open()
+            await (flow := Flow(pair, servers, port, 0)).open()
             sides["b"].keeper.follow_role(SyncRole(master=False))
-            await until(lambda: sides["b"].view.from_peer == 1)
+            await until(lambda: pair.entries("b") == 1)
+            await sides["b"].keeper.poll()
             # As by itself after it has missed events
             await Conntrackd(sides["b"].folder / "conntrackd.ctl").query(kernel.Request.RESYNC)
             await until(lambda: sides["b"].view.own == 1)
-            assert sides["b"].view.from_peer == 1
+            with socket.socket(type=socket.SOCK_DGRAM) as check, contextlib.closing(Beacon()) as it:
+                check.sendto(b"", (SERVER_ADDRESS, 53))
+                for place in (lambda: None, it.place):
+                    place()
+                    await sides["b"].status._count()
+                    assert sides["b"].view.from_peer == 1
             await flow.close()
+
+    with pair.inside("b"):
+        run(work())
+
+
+@pytest.mark.parametrize("state", ["FIN_WAIT", "CLOSE_WAIT", "LAST_ACK", "TIME_WAIT", "CLOSE"])
+def test_a_copy_ends_with_its_original_in_each_state(pair, state):
+    async def work():
+        async with both(pair) as sides:
+            add_entries(pair, "a", 1)
+            await until(lambda: pair.entries("b") == sides["a"].view.own == 1)
+            entry = f"-p tcp -s 10.99.0.0 -d {VIP} --sport 4000 --dport 80"
+            pair.run("a", f"conntrack -U {entry} --state {state} && conntrack -D {entry}")
+            await until(lambda: pair.entries("b") == sides["a"].view.own == 0)
 
     run(work())
 
@@ -541,13 +573,13 @@ def test_no_connection_is_missed_where_the_link_loses_packets(pair: Pair) -> Non
 def test_it_reports_whether_a_fail_over_would_keep_connections(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
+    monkeypatch.setattr(peer, "PEER_TIMEOUT", SILENCE)
 
     async def work() -> None:
         async with both(pair) as sides:
             await until(lambda: sides["a"].reported(events.StateSyncKeeps))
             assert not sides["a"].reported(events.StateSyncCuts)
-            sides["a"].keeper.report()
+            sides["a"].status.report()
             view = sides["a"].view
             assert (view.keeps, view.peer, view.running, view.active) == (True, True, True, None)
             assert view.age is not None
@@ -596,7 +628,7 @@ def test_the_filter_lets_it_through(pair: Pair, entry: str, listing: str) -> Non
 def test_what_traffic_keeps_alive_here_stays_alive_at_the_peer(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pure, "MIN_REFRESH_INTERVAL", 0.3)
+    monkeypatch.setattr(resends, "MIN_REFRESH_INTERVAL", 0.3)
     monkeypatch.setattr(kernel, "shortest_timeout", lambda: 1.0)
     for side in ("a", "b"):
         names = ("udp_timeout", "udp_timeout_stream", "tcp_timeout_established")
@@ -730,25 +762,6 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
         daemon.wait(LIMIT)
 
 
-@pytest.mark.asyncio
-@pytest.mark.parametrize("role_first", [False, True], ids=["configured", "starting"])
-@pytest.mark.parametrize("active", [False, True], ids=["backup", "master"])
-async def test_a_new_master_frees_the_ports_of_ended_connections(tmp_path, active, role_first):
-    """A take-over can come while a restarted IPVS process still applies its configuration."""
-    director = director_for([].append, tmp_path)
-    young = YoungConnections(director, lambda: False, lambda: False)
-    keeper = ConntrackSync(director, IpvsSync(director), young, held=lambda: None)
-    if role_first:
-        keeper.follow_role(SyncRole(master=active))
-    await keeper.after_table(DirectorSpec(state_sync=spec("a", by_vrrp=True)))
-    keeper.follow_role(SyncRole(master=active))
-    (job,) = (job for job in keeper.jobs() if job.name == "ended connections")
-    waiting = asyncio.ensure_future(job.wait())
-    await asyncio.sleep(0)
-    assert waiting.done() is active
-    waiting.cancel()
-
-
 async def ask_from(pair: Pair, own_port: int, port: int) -> None:
     """Make a whole connection from *own_port*, which leaves no socket at the client."""
     with pair.inside(CLIENT):
@@ -848,7 +861,7 @@ def cause_many_events(pair):
 
 @pytest.mark.parametrize("trouble", ["new peer", "new conntrackd", "overrun"])
 def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, monkeypatch, trouble):
-    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
+    monkeypatch.setattr(peer, "PEER_TIMEOUT", SILENCE)
     monkeypatch.setattr(hiding, "RETRY_INTERVAL", 0.2)
     monkeypatch.setattr(hiding, "OVERRUN_REPORT_DELAY", 0.2)
     for name in ("NETLINK_BUFFER", "NETLINK_BUFFER_LIMIT"):
@@ -872,7 +885,7 @@ def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, mo
             else:
                 os.kill(process, signal.SIGCONT if trouble == "overrun" else signal.SIGKILL)
 
-            await until(lambda: not master.keeper.allows_hiding)
+            await until(lambda: not master.allows_hiding)
             if trouble != "new peer":
                 _, search = master.young.jobs()
                 await asyncio.wait_for(search.wait(), LIMIT)
@@ -884,7 +897,7 @@ def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, mo
             assert [await flow.alive() for flow in flows] == [True, True]
             if trouble != "overrun":
                 pair.run("a", f"conntrack -D {ENDED}")
-                await until(lambda: master.keeper.allows_hiding)
+                await until(lambda: master.allows_hiding)
             for flow in flows:
                 await flow.close()
 
@@ -893,13 +906,13 @@ def test_hidden_connections_never_reach_conntrackd_but_the_open_ones_do(pair, mo
 
 
 def test_a_hiding_master_returns_the_connections_that_began_on_its_peer(pair, monkeypatch):
-    monkeypatch.setattr(pure, "PEER_TIMEOUT", SILENCE)
+    monkeypatch.setattr(peer, "PEER_TIMEOUT", SILENCE)
 
     async def work():
         async with serving(pair) as servers, hiding_master(pair) as sides:
             master, flow = sides["a"], Flow(pair, servers, ECHO, 0)
             sides["b"].keeper.follow_role(SyncRole(master=False, others=True))
-            await until(lambda: sides["b"].keeper.sends)
+            await until(lambda: sides["b"].exchange.sends)
             pair.serve_by("b")
             await flow.open()
             await until(lambda: pair.entries("a", f"-p tcp --dport {ECHO}"))
@@ -958,8 +971,8 @@ def test_the_copy_of_an_ended_connection_does_not_count_as_hidden(pair):
 
 
 def test_a_backup_that_has_booted_waits_for_the_beacon(pair, monkeypatch):
-    monkeypatch.setattr(pure, "PEER_TIMEOUT", 10 * LIMIT)
-    monkeypatch.setattr(sync_readiness, "REFILL_END_DELAY", 0)
+    monkeypatch.setattr(peer, "PEER_TIMEOUT", 10 * LIMIT)
+    monkeypatch.setattr(readiness, "REFILL_END_DELAY", 0)
 
     async def work():
         async with serving(pair) as servers, both(pair, by_vrrp=True) as sides:
@@ -969,11 +982,11 @@ def test_a_backup_that_has_booted_waits_for_the_beacon(pair, monkeypatch):
             await until(lambda: pair.known("b") == 1)
             for _ in range(3):
                 await backup.poll()
-            assert not backup.has_connections
+            assert not backup.exchange.outlook.is_filled
             with contextlib.closing(Beacon()) as beacon:
                 with pair.inside("a"):
                     beacon.place()
-                await until(lambda: backup.has_connections)
+                await until(lambda: backup.exchange.outlook.is_filled)
             await flow.close()
 
     with pair.inside("b"):

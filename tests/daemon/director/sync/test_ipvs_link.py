@@ -11,12 +11,11 @@ from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
-from lvskeeper.core.ipvs.sync_messages import PORT
+from lvskeeper.core.ipvs.sync_messages import PORT, ListedConnection
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync import ipvs_link
 from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
-from lvskeeper.kernel.ipvs.proc import ListedConnection
 
 pytestmark = [pytest.mark.root, pytest.mark.asyncio]
 
@@ -41,11 +40,11 @@ class Site:
         """Let the peer come and be cut off; return whether it has got the connection."""
         link = self.link
         beat = partial(link.exchange_beats, ready=True, complete_since=complete_since)
-        await until(lambda: beat() or link._peers.unfilled())
+        await until(lambda: beat() or link._transfer.peers.unfilled())
         await link.fill_peers(self._spec, TIMEOUTS, serving=True, **facts)
-        await until(lambda: beat() or link.works or link._peers.unfilled())
+        await until(lambda: beat() or link.works or link._transfer.peers.unfilled())
         list(link._socket.receive())
-        link._peers.on_beats((), inf)
+        link._transfer.peers.on_beats((), inf)
         link._socket.send(b"end")
         return CLIENT.address in b"".join(iter(lambda: self._peer.recv(2048), b"end"))
 
@@ -130,7 +129,7 @@ async def test_the_peer_knows_the_connections_of_a_vip_that_it_had(site, had_it,
     await site.link.fill_peers(
         site._spec, TIMEOUTS, serving=True, split_since=-inf if had_it else inf
     )
-    site.link._peers.in_step_at -= 100
+    site.link._transfer.peers.in_step_at -= 100
     assert await site.meet(-inf, split_since=time.monotonic()) is is_sent
 
 
@@ -138,7 +137,7 @@ async def test_a_second_master_sends_only_when_it_has_had_a_packet(site, monkeyp
     site.connect(Forward.DR)
     monkeypatch.setattr(ipvs_link, "count_packets", lambda: 7)
     await site.meet()
-    site.link._peers.in_step_at -= 100
+    site.link._transfer.peers.in_step_at -= 100
     assert not await site.meet(-inf)
     monkeypatch.setattr(ipvs_link, "count_packets", lambda: 8)
     assert await site.meet(-inf)

@@ -24,14 +24,14 @@ from support.pair.sync_pair import (
 )
 from support.waiting import until, wait_until
 
-from lvskeeper.core.fullnat.copy_delay import HIDING, TABLE
 from lvskeeper.core.fullnat.timed_sets import MAX_ELEMENTS
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.sync.copy_delay import HIDING, TABLE
+from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
     RealServerSpec,
-    StateSyncSpec,
     SynProxySpec,
     VirtualServerSpec,
 )

@@ -1,0 +1,1 @@
+"""No entry says which director served it last, so an outdated one could replace a current one."""
