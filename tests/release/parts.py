@@ -74,6 +74,12 @@ PARTS = (
         Files("fail-over", "e2e/pair/test_state_sync.py"),
         Files("cases", "e2e/pair/test_state_sync_*"),
     )),
+    Part("copies", "what state_sync sends or deletes", (
+        Program("all", "chaos.copies FNAT NAT DR"),
+        Program("all-delayed", "chaos.copies FNAT NAT DR --copy-after 1 --seed 2"),
+        Program("nat", "chaos.copies FNAT NAT --seed 3"),
+        Program("nat-delayed", "chaos.copies FNAT NAT --copy-after 1 --seed 4"),
+    )),
     Part("operation", "reloads, status, metrics, trace, the manual, the laboratory", (
         Files("reload", "e2e/reload/*"),
         Files("operation", "e2e/observe/* e2e/manual/* e2e/processes/*"),

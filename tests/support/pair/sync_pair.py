@@ -25,7 +25,8 @@ from lvskeeper.core.fullnat.ruleset import Ruleset, Source, render
 from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.core.fullnat.takeover_hold import Hold
 from lvskeeper.core.ipvs.types import Protocol
-from lvskeeper.lab.netns import run_ip
+from lvskeeper.lab.netns import run_ip, set_sysctls
+from lvskeeper.lab.topology import QUICK
 from lvskeeper.units import parse_address
 
 CLIENT, SERVER, WIRE = "client", "server", "wire"
@@ -126,6 +127,7 @@ class Pair:
         name = self.name(who)
         run(f"ip netns add {name}")
         self._stack.callback(run, f"ip netns del {name}", check=False)
+        set_sysctls(name, QUICK)
         bridge = "link add br0 up type bridge mcast_snooping 0"
         self._ip(who, "link set lo up", bridge, *_adding(addresses, "br0"))
 
@@ -136,6 +138,7 @@ class Pair:
         """Create the director *side*, empty."""
         name = self.name(side)
         run_ip("netns", "add", name)
+        set_sysctls(name, QUICK)
         commands = ["link set lo up", *_adding((VIP, *LIPS, VIP6, *LIPS6), "lo")]
         for device, peer, *addresses in (
             ("front", CLIENT, f"{FRONT[side]}/24", f"{FRONT6[side]}/64"),
