@@ -8,7 +8,7 @@ from lvskeeper.core.sync.transfer.conntrackd import Request
 
 @final
 class Step(Enum):
-    """Work that must end before the next effect. A failure drops the rest, and is ``on_lost``."""
+    """Work that the next effect waits for. A failure skips the rest, and calls ``on_lost``."""
 
     START = auto()
     """Start conntrackd, or restart it, in the ``wanted_mode``; then call ``on_started``."""
@@ -16,7 +16,7 @@ class Step(Enum):
     FILL = auto()
     """Look for hidden connections, and apply ``on_fill`` while no connection is young."""
     FIND_HIDDEN = auto()
-    """Look for hidden connections; without any, call ``refill``."""
+    """Look for hidden connections; without any, call ``rebuild_cache``."""
     REPORT_ALL = auto()
     """Let the kernel report its entries, because conntrackd must not list them."""
     COPY_YOUNG = auto()
@@ -30,10 +30,10 @@ class Task(Enum):
     """Work that runs beside the polls; the value names its job."""
 
     POLL = "state sync"
-    FREE_CLIENT_PORTS = "ended connections"
-    FREE_LOCAL_PORTS = "leftover entries"
-    REPLACE_LOCAL_PORTS = "stuck handshakes"
-    FIND_MISSED_ENDS = "stale copies"
+    FREE_CLIENT_PORTS = "blocked client ports"
+    FREE_LOCAL_PORTS = "blocked local ports"
+    REPLACE_LOCAL_PORTS = "refused local ports"
+    FIND_MISSED_ENDS = "missed ends"
 
 
 @final

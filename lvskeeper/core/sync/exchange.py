@@ -66,7 +66,7 @@ class Exchange:
         self.role, self.peer, self.cache, self.outlook = Role(), Peer(), Cache(), Outlook()
         self.withholding, self.local_ports = Withholding(self.peer), LocalPorts()
         self.search, self.claim = EndSearch(Phase.DONE), Claim(-inf)
-        """The work on either must end when another takes its place."""
+        """Threads stop when their search or claim is replaced."""
         self.renewals: Final = {protocol: Renewals() for protocol in Protocol}
         self._resends: Final = Resends()
         self._refresh_interval, self._arrived, self._shared_at = inf, 0, -inf
@@ -96,11 +96,11 @@ class Exchange:
         return self.spec.tracks and (self.mode is not Mode.MASTER or self.is_split)
 
     @property
-    def has_beacon(self) -> bool:
+    def needs_beacon(self) -> bool:
         """Whether to keep a beacon, because conntrackd has every connection of the pair."""
         is_master = self.is_running and self.mode is Mode.MASTER and self.role.vrrp.alone
         is_behind = not {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self.outlook.risks or ())
-        return self.spec.is_own_pair and is_master and self.cache.is_complete and not is_behind
+        return self.spec.is_managed_pair and is_master and self.cache.is_complete and not is_behind
 
     @property
     def keeps(self) -> bool | None:
@@ -115,8 +115,8 @@ class Exchange:
     def moves(self) -> Moves:
         """When the clients have changed directors, with or without a change of the role."""
         role, peer = self.role, self.peer
-        changed_at, left_at = max(role.changed_at, peer.left_at), max(role.lost_at, peer.sent_at)
-        return Moves(changed_at, left_at, self._shared_at, role.vrrp.alone)
+        changed_at, lost_at = max(role.changed_at, peer.stopped_at), max(role.lost_at, peer.sent_at)
+        return Moves(changed_at, lost_at, self._shared_at, role.vrrp.alone)
 
     @property
     def _expects_hidden(self) -> bool:
@@ -142,13 +142,13 @@ class Exchange:
         return self._free_client_ports()
 
     def on_role(self, new: SyncRole, now: float) -> list[Task | News]:
-        """Note a report of VRRP. The first one is no take-over."""
+        """Note a message of the router. The first one is no take-over."""
         old, is_first = self.role.vrrp, not self.role.is_known
         effects: list[Task | News] = [News.LOST_INSTANCE] if new.has_lost(old) else []
         if self.role.follow(new, now):
             self.local_ports.follow_role(serves=new.serves)
             effects += Task.POLL, *self._free_client_ports()
-        self.cache.needs_refill |= is_first or new.master != old.master or new.alone > old.alone
+        self.cache.needs_rebuild |= is_first or new.master != old.master or new.alone > old.alone
         if (new.masters, new.alone) != (old.masters, old.alone):
             effects += self._renew_claim(now)
         self.claim.owes_all = new.masters > 0 and (self.claim.owes_all or new.masters < old.masters)
@@ -160,7 +160,7 @@ class Exchange:
         return effects
 
     def _watch_for_clients(self, now: float, *, sends: bool) -> None:
-        watches = self.role.vrrp.alone and self.spec.is_own_pair and self.has_services
+        watches = self.role.vrrp.alone and self.spec.is_managed_pair and self.has_services
         self.withholding.follow_role(now, watches=watches, sends=sends)
 
     def _free_client_ports(self) -> list[Task]:
@@ -171,7 +171,7 @@ class Exchange:
 
     def begin_poll(self, now: float, *, may_start: bool) -> Iterator[Effect]:
         """Start a missing conntrackd, unless it has failed a moment ago."""
-        if self.peer.is_master or self.withholding.awaits_client:
+        if self.peer.is_master(now) or self.withholding.awaits_client:
             self._shared_at = now
         if self.expects_refused_ports(now):
             yield Task.REPLACE_LOCAL_PORTS
@@ -185,7 +185,7 @@ class Exchange:
         self.figures, self.read_at = replace(new, own=own), now
         self._arrived = new.injected + new.updated - before.injected - before.updated
         self._refresh_interval = refresh_pause(reading.entries, reading.shortest_timeout)
-        cache.lacks_copies |= self._arrived > 0
+        cache.is_behind |= self._arrived > 0
         if new.overruns > before.overruns:
             cache.hiding.on_overrun(now)
             if self.mode is Mode.MASTER:
@@ -205,18 +205,21 @@ class Exchange:
         has_changed = peer.on_packets(now, has_packets=has_packets, has_clients=has_clients)
         alone_since = self.role.alone_since if self.spec.is_pair else inf
         peer.on_entries(self._arrived, alone_since, self._refresh_interval, now)
-        cache.needs_refill |= peer.left_at == now and cache.lacks_copies
+        cache.needs_rebuild |= peer.stopped_at == now and cache.is_behind
         self._resends.must_pull |= withholding.on_poll(now, has_client=reading.has_client)
         if withholding.is_lasting and not was_lasting:
             yield News.WITHHOLDS
         self._watch_for_clients(now, sends=self.mode is not Mode.BACKUP)
         if self.role.vrrp.alone and withholding.is_active != (cache.withheld is not None):
-            cache.needs_refill = True
+            cache.needs_rebuild = True
+        if self.role.vrrp.serves:
+            withholds = withholding.is_active and bool(self.spec.copy_after)
+            self.local_ports.follow_master(now, sends=self.sends, withholds=withholds)
         if has_changed and peer.is_present:
             # It may have restarted, or have missed more than conntrackd can retransmit.
-            yield from (News.PEER_FOUND, *self.refill())
+            yield from (News.PEER_FOUND, *self.rebuild_cache())
             if self.mode is Mode.BACKUP:
-                self.outlook.on_refill(now)
+                self.outlook.expect_transfer(now)
                 self._resends.must_pull |= was_gone  # the request at the start was lost
         elif has_changed:
             yield News.PEER_LOST
@@ -224,33 +227,34 @@ class Exchange:
 
     def _follow_transfer(self, reading: Reading, now: float) -> Iterator[Effect]:
         peer, search, resends = self.peer, self.search, self._resends
-        peer.has_beacon |= reading.beacon is not None
-        waits = self.spec.is_own_pair and self.mode is Mode.BACKUP and peer.awaits_transfer(now)
+        peer.has_sent_beacon |= reading.beacon is not None
+        waits = self.spec.is_managed_pair and self.mode is Mode.BACKUP and peer.awaits_transfer(now)
         if waits or search.delays_readiness(now):
-            self.outlook.on_refill(now)
+            self.outlook.expect_transfer(now)
         beacon = None if self.role.vrrp.serves else reading.beacon
         if search.on_poll(beacon, self.figures, now, has_peer=bool(peer.is_present)):
             resends.must_pull = True
         if search.phase in {Phase.MARK, Phase.DELETE}:
             yield Task.FIND_MISSED_ENDS
-        resends.lacks_copies |= reading.has_deleted_copies
-        resends.lacks_copies &= not self.role.vrrp.alone
-        if resends.is_too_early(reading.entries, now):
+        resends.has_lost_copies |= reading.has_deleted_copies
+        resends.has_lost_copies &= not self.role.vrrp.alone
+        resends.plan_pull(reading.entries, now)
+        if resends.has_lost_copies:
             self.outlook.on_deleted_copies(now)
 
     def _follow_mode(self, now: float, *, has_new_sources: bool) -> Iterator[Effect]:
         if self.wanted_mode is Mode.BACKUP and self.mode is not Mode.BACKUP:
             yield Step.COPY_YOUNG  # the peer holds their packets meanwhile
             if self.withholding.owes_transfer(self.role.since, now):
-                yield from self._send_all() if self.withholding.take_transfer() else ()
+                yield from self._send_all(as_node=True) if self.withholding.take_transfer() else ()
                 return
         if self.spec.external:  # it has the administrator's filter, so only a flush silences it
             self.mode = self.wanted_mode
-            self.cache.needs_refill |= self.mode is Mode.BACKUP and self.figures.own > 0
+            self.cache.needs_rebuild |= self.mode is Mode.BACKUP and self.figures.own > 0
         if has_new_sources or self._is_restart_due(now):
             yield from self._start()
-        elif self.cache.needs_refill and self.wanted_mode is self.mode:
-            yield from self.refill()
+        elif self.cache.needs_rebuild and self.wanted_mode is self.mode:
+            yield from self.rebuild_cache()
 
     def _is_restart_due(self, now: float) -> bool:
         # A restart loses the messages that are on their way.
@@ -264,7 +268,7 @@ class Exchange:
     def end_poll(self, now: float, *, was_flushed: bool) -> Iterator[Effect]:
         """Do what needs the new mode; *was_flushed* says that a backup's table was emptied."""
         if was_flushed:
-            self.outlook.on_refill(now, flushed=True)
+            self.outlook.expect_transfer(now, flushed=True)
         if self._resends.take_pull() or was_flushed:
             yield Request.PULL_FROM_PEER
         if self.cache.hiding.take_report(now) and self._expects_hidden:
@@ -281,15 +285,14 @@ class Exchange:
 
     def _start(self) -> Iterator[Effect]:
         yield from self._search_missed_ends()
-        if (
-            self.withholding.is_active and self.is_running
-        ):  # this ends the tasks that change entries
+        if self.withholding.is_active and self.is_running:
+            # This stops FREE_CLIENT_PORTS, whose changes the new conntrackd would send.
             yield from self.cache.flush(stays_empty=True, withheld=self.figures.own)
         yield Step.START
 
     def _search_missed_ends(self) -> Iterator[Effect]:
         has_gap = self.mode is Mode.BACKUP or not self.is_running
-        if has_gap and self.spec.is_own_pair and self.wanted_mode is Mode.BACKUP:
+        if has_gap and self.spec.is_managed_pair and self.wanted_mode is Mode.BACKUP:
             self.search = EndSearch()
             yield Step.READ_COPIES
 
@@ -301,11 +304,11 @@ class Exchange:
         """Note that conntrackd runs; it has missed what the peer sent meanwhile."""
         self.peer.on_start(now, after_gap=not self.is_running)
         if mode is Mode.BACKUP and not self.is_running:
-            self.outlook.on_refill(now)
+            self.outlook.expect_transfer(now)
         self.mode, self.figures, self.is_running = mode, figures, True
         self.cache.is_new = self._resends.must_pull = True
         has_entries = figures.injected + figures.updated > 0
-        return [*self.refill(), *(self._free_client_ports() if has_entries else ())]
+        return [*self.rebuild_cache(), *(self._free_client_ports() if has_entries else ())]
 
     def on_lost(self, now: float) -> list[Effect]:
         """Note that conntrackd has failed. In a wrong mode, it must not wake up again."""
@@ -316,12 +319,14 @@ class Exchange:
 
     # -- conntrackd's cache
 
-    def refill(self) -> list[Effect]:
+    def rebuild_cache(self) -> list[Effect]:
         """Decide again which connections are this director's own, and send them."""
         cache, can_send = self.cache, self.mode is not Mode.BACKUP
-        cache.needs_refill = False
+        cache.needs_rebuild = False
         # The beacon must not be reported before the other entries.
-        first = [Step.REMOVE_BEACON] if self.spec.is_own_pair and (cache.is_new or can_send) else []
+        first = (
+            [Step.REMOVE_BEACON] if self.spec.is_managed_pair and (cache.is_new or can_send) else []
+        )
         # After it has given way, its conntrackd is a master's until the restart.
         has_given_way = cache.withheld is not None and not self.role.vrrp.masters
         if can_send and (self.withholding.is_active or has_given_way):
@@ -343,9 +348,9 @@ class Exchange:
         yield from self._send_all()
         yield from self._free_client_ports() if was_withheld else ()
 
-    def _send_all(self, *, is_claimed: bool = False) -> Iterator[Effect]:
-        # Apart from a claim, the cache of a pair's NODE can have entries of the peer.
-        is_own = self.mode is Mode.MASTER or is_claimed or not self.role.is_known
+    def _send_all(self, *, as_node: bool = False) -> Iterator[Effect]:
+        # Except just after a claim, the cache of a pair's NODE can have entries of the peer.
+        is_own = self.mode is Mode.MASTER or as_node or not self.role.is_known
         if is_own and self.mode is not Mode.BACKUP:
             yield Request.SEND_BULK
 
@@ -353,12 +358,9 @@ class Exchange:
 
     def _free_local_ports(self, now: float) -> Iterator[Effect]:
         ports = self.local_ports
-        if self.role.vrrp.serves:
-            withholds = self.withholding.is_active and bool(self.spec.copy_after)
-            ports.follow_master(now, sends=self.sends, withholds=withholds)
-        elif ports.is_owed and self.spec.tracks and self.mode is Mode.BACKUP:
+        if ports.is_owed and self.spec.tracks and self.mode is Mode.BACKUP:
             if self.spec.copy_after:  # otherwise there are hardly any
-                self.outlook.on_refill(now)
+                self.outlook.expect_transfer(now)
             # The renewal must first see these connections, because IPVS has entries for them.
             if not any(found.is_behind(self.moves) for found in self.renewals.values()):
                 ports.deletion = ports.deletion or object()
@@ -371,7 +373,7 @@ class Exchange:
             self.local_ports.deletion, self.local_ports.is_owed = None, False
             self._resends.must_pull = True
             if self.spec.copy_after and self.mode is Mode.BACKUP:
-                self.outlook.on_refill(now)
+                self.outlook.expect_transfer(now)
             yield Task.POLL
 
     # -- a master of some instances
@@ -396,4 +398,4 @@ class Exchange:
         if claim is self.claim and self.is_running and claim.split != claim.sent:
             claim.sent = claim.split
             self.outlook.on_refresh(entries, now)
-            yield from self._send_all(is_claimed=True)
+            yield from self._send_all(as_node=True)

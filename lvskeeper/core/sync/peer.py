@@ -25,28 +25,27 @@ class Peer:
         self.is_present: bool | None = None
         self.has_packets = self.has_clients = self.is_quiet = False
         """In the last poll: it sent anything, it sent a client's entry, or it was overdue."""
-        self.has_beacon = False
+        self.has_sent_beacon = False
         """Whether a beacon has come since its return; a master that withholds has none."""
-        self.sent_at = self.left_at = self.may_have_served_at = -inf
+        self.sent_at = self.stopped_at = self.may_have_served_at = -inf
         """As a second master: when it sent entries, stopped that, and may have used local ports."""
         self._packet_at = self._leaves_at = inf
         self._started_at = self._found_at = -inf
         self._was_gone = False
 
-    @property
-    def is_master(self) -> bool:
-        """Whether it serves too, although this director is master of all instances."""
-        return self._leaves_at < inf
+    def is_master(self, now: float) -> bool:
+        """Return whether it serves too, although this director is master of all instances."""
+        return now < self._leaves_at < inf
 
     def awaits_transfer(self, now: float) -> bool:
         """Return whether its transfer may be yet to begin; an idle master first checks its peer."""
-        return not self.has_beacon and now < self._found_at + PEER_TIMEOUT
+        return not self.has_sent_beacon and now < self._found_at + PEER_TIMEOUT
 
     def on_start(self, now: float, *, after_gap: bool) -> None:
         """Note a start of this director's conntrackd."""
         self._started_at = now
         if after_gap:
-            self.is_present, self.has_beacon, self._found_at = None, False, -inf
+            self.is_present, self.has_sent_beacon, self._found_at = None, False, -inf
 
     def on_packets(self, now: float, *, has_packets: bool, has_clients: bool = False) -> bool:
         """Note a poll; return whether :attr:`is_present` has changed."""
@@ -56,7 +55,7 @@ class Peer:
         if has_packets and not before:
             self.is_present, self._found_at = True, now
         elif now - max(self._packet_at, self._started_at) >= PEER_TIMEOUT:
-            self.is_present = self.has_beacon = False
+            self.is_present = self.has_sent_beacon = False
         return self.is_present is not before
 
     def on_entries(self, count: int, alone_since: float, refresh: float, now: float) -> None:
@@ -68,7 +67,7 @@ class Peer:
             self.sent_at = self.may_have_served_at = now
             self._leaves_at = now + MISSED_REFRESHES * refresh
         elif now >= self._leaves_at:
-            self.left_at = self.may_have_served_at = now
+            self.stopped_at = self.may_have_served_at = now
             self._leaves_at = inf
         elif was_gone != self._was_gone:
             self.may_have_served_at = now

@@ -32,7 +32,7 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
 
 @final
 class Role:
-    """The one record of the role. A node of a cluster never gets a report."""
+    """The one record of the role. A node of a cluster never gets a message."""
 
     def __init__(self) -> None:
         self.vrrp, self.is_known = SyncRole(master=False), False
@@ -42,7 +42,7 @@ class Role:
         self.alone_since = inf
 
     def follow(self, new: SyncRole, now: float) -> bool:
-        """Note a report; return whether it is the first, or changes ``master`` or ``others``."""
+        """Note a message; return whether it is the first, or changes ``master`` or ``others``."""
         old, is_first, self.vrrp, self.is_known = self.vrrp, not self.is_known, new, True
         has_turned = (new.master, new.others) != (old.master, old.others)
         self.since = now if has_turned and not is_first else self.since

@@ -43,6 +43,6 @@ class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
         return self.tracks and self.by_vrrp
 
     @property
-    def is_own_pair(self) -> bool:
+    def is_managed_pair(self) -> bool:
         """The same with lvskeeper's conntrackd; an external one also sends a backup's deletions."""
         return self.is_pair and not self.external

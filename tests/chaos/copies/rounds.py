@@ -23,6 +23,8 @@ TRIALS = (
     ),
 )
 FAULT_TIME = 14
+IDLE_TIME = 45
+"""Seconds after each fault, so that closed connections expire and a refresh passes."""
 BASE = """
 global_defs {
     vrrp_rt_priority 20
@@ -106,6 +108,7 @@ class Rounds:
             self._watch(FAULT_TIME / 2)
         self._settle()
         self._use_all()
+        self._watch(IDLE_TIME, pause=IDLE_TIME / 3)
         self._settle()
 
     def fall_silent(self):

@@ -32,6 +32,14 @@ def toggle_second_master(pair):
     pair.serving.other.follow(MASTER if pair.serving.other.role == BACKUP else BACKUP)
 
 
+def move_between_effects(pair):
+    pair.interruptions.append(ModelPair.move)
+
+
+def toggle_clients(pair):
+    pair.is_busy = not pair.is_busy
+
+
 def on(side, name):
     return lambda pair: getattr(pair.serving.other if side else pair.serving, name)()
 
@@ -40,7 +48,8 @@ RESTARTS = "restart", "kill_conntrackd", "reload"
 CLIENTS = 3 * (ModelPair.connect, ModelPair.connect, ModelPair.close)
 OF_BACKUP = (boot_backup, flush_backup, *(on(1, name) for name in RESTARTS))
 OF_MASTER = tuple(on(0, name) for name in RESTARTS)
-ALL = (*OF_BACKUP, *OF_MASTER, toggle_link, toggle_second_master, ModelPair.move, ModelPair.move)
+ROLES = toggle_second_master, ModelPair.move, move_between_effects
+ALL = (*OF_BACKUP, *OF_MASTER, *ROLES, toggle_link, toggle_clients)
 
 
 def play(seed, faults, *, is_busy=True):
@@ -50,7 +59,7 @@ def play(seed, faults, *, is_busy=True):
         chooser.choice(CLIENTS + faults)(pair)
         pair.run(chooser.choice((0, 1, 1, 2, 4, 8, 20)))
         assert pair.open <= pair.serving.kernel, f"seed {seed}: the peer has ended a connection"
-    pair.has_link = True
+    pair.has_link, pair.interruptions = True, []
     pair.serving.other.follow(BACKUP)
     return pair.run(CALM)
 

@@ -30,7 +30,7 @@ def test_a_slow_restart_of_the_own_conntrackd_does_not_lose_the_peer():
 
 def test_the_wait_for_a_beacon_is_limited_and_begins_again_when_the_peer_returns():
     changes(peer := Peer(), packets=(1,))
-    peer.has_beacon = True
+    peer.has_sent_beacon = True
     assert not peer.awaits_transfer(1)
     changes(peer, silent=(20,), packets=(21,))
     assert peer.awaits_transfer(21)
@@ -46,8 +46,8 @@ def seconds_with_signs(arrivals=(), silence=(), backup=()):
         signs = {
             "has_sent": peer.sent_at == now,
             "may_have_served": peer.may_have_served_at == now,
-            "has_left": peer.left_at == now,
-            "is_master": peer.is_master,
+            "has_left": peer.stopped_at == now,
+            "is_master": peer.is_master(now),
         }
         for name in filter(signs.get, signs):
             found.setdefault(name, []).append(now)

@@ -14,6 +14,7 @@ from lvskeeper.core.sync.transfer.conntrackd import Figures, Mode, Request
 from lvskeeper.core.sync.transfer.readiness import Facts
 
 MASTER, BACKUP = SyncRole(master=True, alone=True, masters=1), SyncRole(master=False)
+WALK_TIME = 5
 SPEC = StateSyncSpec(by_vrrp=True)
 
 
@@ -22,7 +23,7 @@ class Director:
         self.pair, self.role = pair, role
         self.kernel, self.marked, self.effects = set(), set(), []
         self.beacon = self.peers_beacon = None
-        self.has_written = self.was_flushed = False
+        self.has_client = self.has_written = self.was_flushed = False
         self.restart()
 
     @property
@@ -47,6 +48,7 @@ class Director:
         self.apply(self.exchange.on_role(role, self.pair.now))
 
     def track(self, connection, *, is_open):
+        self.has_client = True
         (self.kernel.add if is_open else self.kernel.discard)(connection)
         if self.mode is Mode.MASTER and (is_open or connection in self.cache):
             (self.cache.add if is_open else self.cache.discard)(connection)
@@ -85,15 +87,16 @@ class Director:
             reading = Reading(
                 Figures(len(self.cache), **self.counters), len(self.kernel), 120,
                 self.peers_beacon if self.mode is Mode.BACKUP else None,
-                has_client=self.pair.is_busy and self is self.pair.serving,
+                has_client=self.has_client or (self.pair.is_busy and self is self.pair.serving),
                 has_written_copies=self.has_written,
             )  # fmt: skip
+            self.has_client = False
             self.apply(exchange.on_reading(reading, now))
             self.apply(exchange.end_poll(now, was_flushed=self.was_flushed))
         self.peers_beacon, self.has_written, self.was_flushed = None, False, False
         facts = Facts(exchange.is_running, exchange.peer.is_present, exchange.figures)
         exchange.outlook.on_poll(replace(facts, withholds=exchange.cache.withheld is not None), now)
-        if not exchange.has_beacon:
+        if not exchange.needs_beacon:
             self.beacon = None
             return
         assert self.kernel <= self.cache, "a beacon beside an incomplete cache"
@@ -105,6 +108,8 @@ class Director:
         for effect in effects:
             self.effects.append(effect)
             (self._request if isinstance(effect, Request) else self._work)(effect)
+            if isinstance(effect, Request | Step) and self.pair.interruptions:
+                self.pair.interruptions.pop()(self.pair)
 
     def _request(self, request):
         if request is Request.FLUSH_OWN:
@@ -114,6 +119,7 @@ class Director:
         else:
             assert self.mode is not Mode.BACKUP, "a backup lists or sends"
             assert not self.exchange.withholding.is_active, "a master without clients sends"
+            assert not self.exchange.local_ports.deletion, "it lists while it frees local ports"
             self.cache |= self.kernel if request is Request.RESYNC else set()
             if request is Request.SEND_BULK:
                 self.send_cache()
@@ -132,7 +138,8 @@ class Director:
             self.beacon = None
         elif effect is Task.FREE_LOCAL_PORTS:
             assert not self.cache, "conntrackd would send the deletions"
-            self.apply(exchange.on_local_ports_freed(exchange.local_ports.deletion, now))
+            if now % WALK_TIME == 0:
+                self.apply(exchange.on_local_ports_freed(exchange.local_ports.deletion, now))
         elif effect is Task.FIND_MISSED_ENDS and exchange.search.phase is Phase.MARK:
             self.marked = set(self.kernel)
             exchange.search.on_marked()
@@ -147,6 +154,8 @@ class ModelPair:
     def __init__(self, copy_after=0, *, is_busy=True):
         self.now, self.spec, self.is_busy = 0, replace(SPEC, copy_after=copy_after), is_busy
         self.has_link, self.open, self.numbers = True, set(), itertools.count(1)
+        self.interruptions = []
+        """What happens between two effects."""
         self.directors = Director(self, MASTER), Director(self, BACKUP)
         self.serving = self.directors[0]
 

@@ -63,7 +63,7 @@ class Moves(NamedTuple):
     """When any clients last moved, when they moved to the peer, and when it may have had some."""
 
     changed_at: float = -inf
-    left_at: float = -inf
+    lost_at: float = -inf
     shared_at: float = -inf
     is_alone: bool = False
 
@@ -142,7 +142,7 @@ class Renewals:
         """Make a pass due after a move; the peer's copies may replace this director's entries."""
         if moves.changed_at != self._moves.changed_at:
             self._passed_at, self.is_first_pass = -inf, True
-        if moves.left_at != self._moves.left_at:
+        if moves.lost_at != self._moves.lost_at:
             self._adoptions, self._has_served = ADOPTING_PASSES, True
         self._moves = moves
 

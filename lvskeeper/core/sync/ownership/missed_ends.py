@@ -9,8 +9,8 @@ connections adds a *beacon* to them, an entry with a random number, and the back
 whenever it arrives. Its first arrival may be its creation. Each later one is part of a transfer,
 and conntrackd sends from one queue, so every entry passes between two of them.
 
-A new number means that the master's conntrackd has restarted or lost events, so it may have missed
-ends itself. The search for those few does not keep the backup from being ready.
+The number changes whenever the master rebuilds its cache or was behind. It may then have missed
+ends itself, so the backup searches again, at a limited rate and without delaying its ``yes``.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -22,7 +22,7 @@ from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.sync.bypass.renewal import PRECISION, Sighting
 from lvskeeper.core.sync.transfer.conntrackd import Figures
 
-MARK: Final = 86_400
+MARK_SECONDS: Final = 86_400
 """Seconds added to a copy's timeout, so that a transfer visibly changes its expiry time."""
 ARRIVALS: Final = 3
 """So many arrivals of one beacon, without a lost message, prove a complete transfer."""
@@ -30,6 +30,8 @@ MAX_PULLS: Final = 6
 """After so many requests, only the master's refreshes bring the beacon."""
 BEACON_TIMEOUT, READY_TIMEOUT = 5.0, 30.0
 """Seconds for which a search keeps the backup from being ready: without a beacon, and with one."""
+REPEAT_DELAY, DELAY_PER_COPY = 30.0, 0.02
+"""Seconds until a new beacon starts another search, so that these take under 1 % of a core."""
 PROOF_TIMEOUT: Final = 600.0
 """Seconds after which the marks are given up."""
 
@@ -43,7 +45,7 @@ class Phase(Enum):
     PULL = auto()
     AWAIT_PROOF = auto()
     DELETE = auto()
-    REFILL = auto()
+    PULL_AGAIN = auto()
     """Ask for all entries again: a copy that needed a stale one's local port has a wrong one."""
     DONE = auto()
 
@@ -60,7 +62,7 @@ class EndSearch:
         self._beacon: int | None = None
         self._searched_for: int | None = None
         self._arrivals = self._faults = self._pulls = 0
-        self._found_peer_at = self._marked_at = inf
+        self._found_peer_at, self._marked_at, self._repeat_at = inf, inf, -inf
 
     def on_copies(self, copies: Collection[Sighting]) -> None:
         """Note the *copies* from before the gap; without any, as after a boot, it is done."""
@@ -77,14 +79,16 @@ class EndSearch:
         if has_peer:
             self._found_peer_at = min(self._found_peer_at, now)
         self._count(beacon, figures)
+        may_repeat = now >= self._repeat_at
         match self.phase:
             case Phase.AWAIT_BEACON if beacon is not None:
                 self.phase, self._searched_for = Phase.MARK, beacon
-            case Phase.DONE if beacon and self._searched_for not in {None, beacon}:
+            case Phase.DONE if beacon and self._searched_for not in {None, beacon} and may_repeat:
                 self.phase, self._searched_for, self._found_peer_at = Phase.MARK, beacon, -inf
             case Phase.PULL:
                 self._arrivals = min(self._arrivals, 1)  # they may be older than the marks
                 self.phase, self._marked_at, self._pulls = Phase.AWAIT_PROOF, now, 1
+                self._repeat_at = now + REPEAT_DELAY + DELAY_PER_COPY * len(self.marks)
                 return True
             case Phase.AWAIT_PROOF if now >= self._marked_at + PROOF_TIMEOUT:
                 self.phase = Phase.DONE
@@ -93,7 +97,7 @@ class EndSearch:
             case Phase.AWAIT_PROOF if beacon is not None and self._pulls < MAX_PULLS:
                 self._pulls += 1
                 return True
-            case Phase.REFILL:
+            case Phase.PULL_AGAIN:
                 self.phase = Phase.DONE
                 return True
             case Phase.DONE:
@@ -116,7 +120,7 @@ class EndSearch:
 
     def on_deleted(self, count: int) -> None:
         """Note that *count* stale copies were deleted."""
-        self.phase = Phase.REFILL if count else Phase.DONE
+        self.phase = Phase.PULL_AGAIN if count else Phase.DONE
 
 
 def still_marked(

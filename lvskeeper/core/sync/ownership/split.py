@@ -37,7 +37,7 @@ class Claim:
 
     def __init__(self, since: float, *, owes_all: bool = False) -> None:
         self.due_at, self.owes_all = since + TRANSFER_TIME, owes_all
-        """It owes all while the peer may lack the connections of an instance that it has taken."""
+        """True while the peer may lack the connections of an instance taken from this director."""
         self.split: Split | None = None
         self.sent: Split | None = None
 

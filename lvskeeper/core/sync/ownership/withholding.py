@@ -65,7 +65,7 @@ class Withholding:
 
     @property
     def is_lasting(self) -> bool:
-        """Whether it withholds, and the peer has sent entries for longer than after a move."""
+        """Whether to log it: the peer has sent entries for longer than after a move."""
         wait = self._wait if self.is_active else None
         return wait is not None and wait.renewed_at - wait.first_entry_at > PEER_TIMEOUT
 

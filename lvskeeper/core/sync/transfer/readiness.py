@@ -116,7 +116,7 @@ class Outlook:
         """Note that *entries* are sent again; the peer has them, so they are no backlog."""
         self._refresh = entries, now + REFRESH_TIMEOUT + entries * PER_ENTRY_TIMEOUT
 
-    def on_refill(self, now: float, *, flushed: bool = False) -> None:
+    def expect_transfer(self, now: float, *, flushed: bool = False) -> None:
         """Note that the master is about to send all its connections, which this kernel lacks."""
         self._refill, self._flushed = _Mark(now, None), self._flushed or flushed
         self._is_settled = False

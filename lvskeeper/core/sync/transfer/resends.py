@@ -31,7 +31,7 @@ class Resends:
 
     def __init__(self) -> None:
         self.must_pull = False
-        self.lacks_copies = False
+        self.has_lost_copies = False
         """Whether the IPVS entry of an earlier connection from the same port has deleted a copy."""
         self._next_refresh = self._next_pull = -inf
 
@@ -41,12 +41,11 @@ class Resends:
             self._next_refresh = now + refresh_pause(entries, shortest)
         return -inf < due <= now
 
-    def is_too_early(self, entries: int, now: float) -> bool:
-        """Plan a pull for deleted copies; return true if they have to wait for it."""
-        if self.lacks_copies and now >= self._next_pull:
-            self.lacks_copies, self.must_pull = False, True
+    def plan_pull(self, entries: int, now: float) -> None:
+        """Plan a pull for lost copies, unless the last such pull is too recent."""
+        if self.has_lost_copies and now >= self._next_pull:
+            self.has_lost_copies, self.must_pull = False, True
             self._next_pull = now + transfer_pause(entries)
-        return self.lacks_copies
 
     def take_pull(self) -> bool:
         """Return true once after any reason for a pull."""

@@ -6,7 +6,7 @@ If conntrackd fails, the director continues to serve; only a fail-over would the
 import asyncio
 import contextlib
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from math import inf
 from typing import Final, final
 
@@ -75,10 +75,10 @@ class ConntrackSync(Component):
 
     @override
     def jobs(self) -> Iterator[Job]:
-        yield self.job(Task.POLL, self.poll)._replace(wait=self._wait_for_poll)
+        yield Job(Task.POLL.value, self.poll, wait=self._wait_for_poll)
 
     def job(
-        self, task: Task, work: Callable[[], Awaitable[None]], every: float = 0, share: float = inf
+        self, task: Task, work: Callable[[], Awaitable[None]], every: float, share: float = inf
     ) -> Job:
         """Return the job that does the *work* of *task*; after a failure, the task stays due."""
 
@@ -96,6 +96,7 @@ class ConntrackSync(Component):
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_INTERVAL):
                 await self._due[Task.POLL].wait()
+        self._due[Task.POLL].clear()
 
     @override
     async def remove(self) -> None:
@@ -121,9 +122,18 @@ class ConntrackSync(Component):
         self._listen()
 
     async def handle(self, event: Callable[[float], Iterable[Effect]]) -> None:
-        """Apply the effects of an *event* between two polls. Raises :class:`OperatorError`."""
-        async with self._polling:
+        """Apply the effects of an *event* between two polls."""
+        async with self._polling, self._noting_failure():
             await self._apply(event(time.monotonic()))
+
+    @contextlib.asynccontextmanager
+    async def _noting_failure(self) -> AsyncIterator[None]:
+        began = time.monotonic()
+        try:
+            yield
+        except (OperatorError, OSError) as error:
+            self._process.lose(for_operator(error), began)
+            await self._apply(self.exchange.on_lost(time.monotonic()))
 
     async def poll(self) -> None:
         """Read, and apply. A failure of conntrackd is reported once, and retried after a pause."""
@@ -135,17 +145,14 @@ class ConntrackSync(Component):
             if exchange.spec is NO_SYNC:
                 return
             now = time.monotonic()
-            try:
+            async with self._noting_failure():
                 await self._apply(exchange.begin_poll(now, may_start=now >= process.next_try))
                 if exchange.is_running:
                     await self._apply(exchange.on_reading(await self._read(), now))
                     await self._apply(exchange.end_poll(now, was_flushed=self._was_flushed()))
-            except (OperatorError, OSError) as error:
-                process.lose(for_operator(error), now)
-                await self._apply(exchange.on_lost(time.monotonic()))
             process.shorten_log()
             self._status.update(now)
-            if exchange.has_beacon:
+            if exchange.needs_beacon:
                 self._beacon.place()
             elif self._beacon.placed:
                 self._beacon.take()
@@ -167,7 +174,7 @@ class ConntrackSync(Component):
             self._traffic.start(self._applied)
 
     async def _read(self) -> Reading:
-        gets_beacon = self.exchange.spec.is_own_pair and self.exchange.mode is Mode.BACKUP
+        gets_beacon = self.exchange.spec.is_managed_pair and self.exchange.mode is Mode.BACKUP
         beacon = self._beacon.take() if gets_beacon else None
         figures = await self._process.control.figures()
         return Reading(
@@ -230,7 +237,7 @@ class ConntrackSync(Component):
                     has_hidden = exchange.mode is Mode.MASTER and await young.has_hidden()
                     await self._apply(exchange.on_fill(time.monotonic(), has_hidden=has_hidden))
             case Step.FIND_HIDDEN:
-                await self._apply(() if await young.has_hidden() else exchange.refill())
+                await self._apply(() if await young.has_hidden() else exchange.rebuild_cache())
             case Step.REPORT_ALL:
                 young.report_all()
             case Step.COPY_YOUNG:

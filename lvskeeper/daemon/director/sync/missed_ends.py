@@ -14,7 +14,7 @@ from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.core.sync.bypass.renewal import Sighting
 from lvskeeper.core.sync.effects import Task
-from lvskeeper.core.sync.ownership.missed_ends import MARK, Phase, still_marked
+from lvskeeper.core.sync.ownership.missed_ends import MARK_SECONDS, Phase, still_marked
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
@@ -65,7 +65,7 @@ def _mark(copies: Iterable[Sighting]) -> dict[OpenConnection, float]:
     with contextlib.closing(ConntrackClient()) as conntrack:
         for seen in copies:
             if not seen.has_ended:
-                marks[seen.connection] = until = seen.expires_at + MARK
+                marks[seen.connection] = until = seen.expires_at + MARK_SECONDS
                 ends = seen.connection.client, seen.connection.virtual
                 conntrack.prolong(Protocol.TCP, *ends, round(until - time.monotonic()))
     return marks

@@ -31,7 +31,7 @@ class SplitClaims(Component):
 
     @override
     def jobs(self) -> Iterator[Job]:
-        yield Job("own connections", self._follow, INTERVAL)
+        yield Job("claim of connections", self._follow, INTERVAL)
 
     @override
     async def close(self) -> None:

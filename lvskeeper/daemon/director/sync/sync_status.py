@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from math import inf, isfinite
 from typing import Final, final
 
@@ -13,7 +13,7 @@ from lvskeeper.core.sync.effects import News
 from lvskeeper.core.sync.exchange import NO_SYNC, Exchange
 from lvskeeper.core.sync.peer import PEER_TIMEOUT
 from lvskeeper.core.sync.transfer.readiness import Facts
-from lvskeeper.daemon.director.base.component import Component, Director
+from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess, link_text
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
@@ -29,9 +29,9 @@ from lvskeeper.observe.views.director import IpvsProcessView, StateSyncView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
-COUNT_TIMEOUT: Final = 0.3
-"""Seconds for which the status waits for a count of the copies; then it shows the last one."""
-COUNT_SHARE: Final = 0.01
+SMALL_TABLE: Final = 50_000
+"""Entries. Up to this size, each request counts the copies; above it, a job does."""
+COUNT_INTERVAL, COUNT_SHARE = 5.0, 0.003
 
 
 @final
@@ -51,8 +51,7 @@ class SyncStatus(Component):
         super().__init__(director)
         self.exchange, self._process, self._ipvs, self._is_late = exchange, process, ipvs, is_late
         self.errors, self._holds = ErrorReport(self._emit), TakeoverHoldReport(self._emit, held)
-        self._copies_nat = False
-        self._copies, self._next_count = inf, -inf
+        self._copies_nat, self._copies = False, 0
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -80,24 +79,24 @@ class SyncStatus(Component):
             self._emit(events.StateSyncCuts(risks) if risks else events.StateSyncKeeps(own))
 
     @override
+    def jobs(self) -> Iterator[Job]:
+        def is_due() -> bool:
+            return self.exchange.has_peers_copies and entries() > SMALL_TABLE
+
+        yield Job("number of copies", self._count, COUNT_INTERVAL, COUNT_SHARE, when=is_due)
+
+    @override
     async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
-        if self.exchange.has_peers_copies and time.monotonic() >= self._next_count:
-            await asyncio.wait({self._count()}, timeout=COUNT_TIMEOUT)
+        if self.exchange.has_peers_copies:
+            await self._count(SMALL_TABLE)
         return replace(view, state_sync=self.view(view.taken))
 
-    def _count(self) -> asyncio.Future[None]:
+    def _count(self, max_entries: float = inf) -> asyncio.Future[None]:
         def count() -> None:
-            began = time.thread_time()
             with contextlib.suppress(OperatorError), contextlib.closing(ConntrackClient()) as table:
-                self._copies = table.count_injected()
-            self._next_count = time.monotonic() + (time.thread_time() - began) / COUNT_SHARE
+                self._copies = table.count_injected() if entries() <= max_entries else self._copies
 
-        self._next_count = inf
         return asyncio.get_running_loop().run_in_executor(None, count)
-
-    @property
-    def _from_peer(self) -> int:
-        return int(min(self._copies, entries()))
 
     def view(self, now: float) -> StateSyncView | None:
         """Return the state at the time *now*; ``None`` if state sync is not configured."""
@@ -113,7 +112,7 @@ class SyncStatus(Component):
             keeps=exchange.keeps,
             doubts=self._risks(),
             own=figures.own,
-            from_peer=self._from_peer if exchange.has_peers_copies else 0,
+            from_peer=self._copies if exchange.has_peers_copies else 0,
             behind=figures.unconfirmed,
             sent=figures.sent,
             received=figures.received,
@@ -141,8 +140,8 @@ class SyncStatus(Component):
         elif news is News.TOOK_OVER:
             hold = self._holds.begin(self.exchange.spec.hold, time.monotonic())
             rest = own, self._ipvs.running, hold, "; ".join(self._risks())
-            self._count().add_done_callback(
-                lambda _: self._emit(events.StateSyncTookOver(self._from_peer, *rest))
+            self._count(SMALL_TABLE).add_done_callback(
+                lambda _: self._emit(events.StateSyncTookOver(self._copies, *rest))
             )
 
     def _risks(self) -> tuple[str, ...]:

@@ -52,7 +52,7 @@ class Director:
         return self.renewals.take_dropped(lambda *_: has_ended, self.now)
 
     def change(self, *, has_left=False, alone=False):
-        left_at = self.now + STEP if has_left else self.renewals._moves.left_at
+        left_at = self.now + STEP if has_left else self.renewals._moves.lost_at
         self.renewals.follow(Moves(self.now + STEP, left_at, is_alone=alone))
         return self
 

@@ -24,7 +24,7 @@ def exchange(one, two, seconds, *, back=True, ready=True):
 
 
 @given(st.builds(Beat, NODES, st.booleans(), st.dictionaries(NODES, st.booleans()), st.booleans()))
-def test_a_beat_arrives_as_sent_and_only_in_its_own_pair(beat):
+def test_a_beat_arrives_as_sent_and_only_in_its_managed_pair(beat):
     assert decode_beat(7, encode_beat(7, beat)) == beat
     assert decode_beat(8, encode_beat(7, beat)) is None
 

@@ -131,7 +131,7 @@ def test_a_refresh_is_no_backlog_while_it_is_under_way() -> None:
 
 def test_after_a_flush_the_answer_is_no_until_the_table_has_stopped_to_grow() -> None:
     outlook = Outlook()
-    outlook.on_refill(0.0, flushed=True)
+    outlook.expect_transfer(0.0, flushed=True)
     for now, entries in enumerate((0, 30_000, 60_000)):
         outlook.on_poll(replace(FINE, entries=entries), now)
         assert outlook.risks == (Risk.FLUSHED,)
