@@ -308,8 +308,10 @@ class ConntrackClient:
             for found in self._entries(
                 _search_source(address, family, sequence), sequence, address
             ):
+                if has_ended(found):  # most are, and this test is the cheaper one
+                    continue
                 server, _, _ = ends_of(found.get(TUPLE_REPLY, b""), family)
-                if server.address == address and not has_ended(found):
+                if server.address == address:
                     _, destination, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
                     timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
                     yield Tracked(protocol, destination, server, timeout)

@@ -1,9 +1,11 @@
 """The manual's pair on a real IPVS: "yes" is true, and a drain holds on both directors."""
 
 import contextlib
+import sys
 import time
 
 import pytest
+from support.daemon.commands import command
 from support.networks.forwarding_net import answers, ask
 from support.pair.joined_pair import (
     FIRST_CONFIGURATION,
@@ -95,6 +97,30 @@ def test_a_late_backup_keeps_silent_connections_and_a_drained_server_stays_out(p
     two.shut_down()
     two.start(master=True)
     assert served_by(client) == {"near2"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("pair", [TEXT, FIRST_CONFIGURATION], ids=["DR", "FULLNAT"], indirect=True)
+def test_a_drain_waits_for_moved_connections_but_not_for_closed_ones(pair):
+    def order(*words):
+        return command(*words, SERVERS["near1"], "--run-dir", one.daemon.run_dir).status
+
+    hosts, one, two = pair
+    one.start(master=True)
+    answers(hosts["client"], VIP, SERVERS)
+    with idle_connections(hosts["client"]):
+        two.start(master=False)
+        for director in (one, two):
+            director.wait_for_outlook(keeps=True)
+        assert one.command("handover").returncode == 0
+        # As after a large response; DR has no such entries
+        two.host.run(["conntrack", "-U", "-d", VIP, "--timeout", "2700"], check=False)
+        assert order("drain", "--wait", "--limit", "8") == 10
+        assert order("undrain", "--wait") == 0
+    wait_until(lambda: served_by(hosts["client"]) == set(SERVERS))
+    began = time.monotonic()
+    assert order("drain", "--wait", "--limit", "5") == 0
+    sys.stdout.write(f"waited {time.monotonic() - began:.1f} s\n")
 
 
 @pytest.mark.long

@@ -12,7 +12,7 @@ from lvskeeper.core.ipvs.overrides import Subject
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient, Tracked
-from lvskeeper.kernel.system.sysctls import ESTABLISHED, read_number
+from lvskeeper.kernel.system.sysctls import ESTABLISHED, read_number, required_for_copies
 
 
 def count_tracked(
@@ -23,7 +23,9 @@ def count_tracked(
     As in IPVS, TCP connections that have been idle for *idle_limit* seconds do not count. Most of
     them are synced copies whose end this director missed, and they would stay for days.
     """
-    silent = range(idle_limit + 1, (read_number(ESTABLISHED) or 0) - idle_limit)
+    # An entry in use can also have one of the shorter timeouts.
+    shorter = [read_number(sysctl.name) or 0 for sysctl in required_for_copies(idle_limit)]
+    silent = range(max(idle_limit, *shorter) + 1, (read_number(ESTABLISHED) or 0) - idle_limit)
     entries: dict[bytes, Counter[tuple[int, DestKey, int]]] = {}
     found: Counter[Subject] = Counter()
     with contextlib.closing(ConntrackClient()) as conntrack:
