@@ -218,15 +218,7 @@ class Upkeep:
     async def _poll_overrides(self) -> None:
         reconciler = self._reconciler
         overrides = reconciler.overrides
-        if overrides.book.entries:
-            await reconciler.retrying.guarded("addresses for drains", reconciler.host.refresh)
-        count = partial(
-            overrides.counts.read,
-            overrides.book,
-            reconciler.spec,
-            reconciler.client,
-            reconciler.host.has,
-        )
+        count = partial(overrides.counts.read, overrides.book, reconciler.spec, reconciler.client)
         await reconciler.retrying.guarded("connections of drains", count)
         async with reconciler.changing:
             now = asyncio.get_running_loop().time()

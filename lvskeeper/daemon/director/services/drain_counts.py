@@ -8,7 +8,7 @@ import asyncio
 import errno
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from math import inf
 from typing import Final, TypeAlias, final
 
@@ -23,6 +23,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.proc import unclosed_entries
 from lvskeeper.kernel.netlink.channel import NetlinkError
+from lvskeeper.kernel.netlink.rtnetlink import machine_addresses
 from lvskeeper.kernel.system.sysctls import RESCHEDULES, Requirement, read_number
 from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
 from lvskeeper.units import Address
@@ -35,7 +36,6 @@ LISTING_SHARE: Final = 0.2
 _REUSE: Final = Requirement(RESCHEDULES.name, 3, "a reused port leads to a drained server")
 """With DR and TUN, a new connection otherwise follows a closed one from the same port."""
 
-IsOwn: TypeAlias = Callable[[Address], bool]
 Draining: TypeAlias = Sequence[tuple[VirtualServerSpec, Sequence[DestKey]]]
 
 
@@ -58,7 +58,7 @@ class DrainCounts:
         """Restore the sysctl."""
         self._sysctls.release("drain")
 
-    async def read(self, book: Book, spec: DirectorSpec, client: IpvsClient, is_own: IsOwn) -> None:
+    async def read(self, book: Book, spec: DirectorSpec, client: IpvsClient) -> None:
         """Read what the counters of IPVS do not say. Raises :class:`OperatorError`."""
         names = {subject.virtual for subject, order in book.entries.items() if order.drains}
         ordered = [found for found in spec.virtual_servers if found.name in names] if names else []
@@ -75,15 +75,14 @@ class DrainCounts:
         subjects = {Subject(virtual.name, key) for virtual, keys in draining for key in keys}
         self._active &= subjects
         self._listed = {subject: self._listed[subject] for subject in subjects & {*self._listed}}
+        own = await asyncio.to_thread(machine_addresses) if ordered else ()
         self.elsewhere = {
             virtual.name
             for virtual in ordered
-            if not any(key.fwmark or is_own(key.address) for key in virtual.keys)
+            if not any(key.fwmark or key.address in own for key in virtual.keys)
         }
         if subjects - self._active and (began := time.monotonic()) >= self._next_listing:
-            self._listed = await asyncio.to_thread(
-                _list, draining, client.timeouts().tcp_fin, is_own
-            )
+            self._listed = await asyncio.to_thread(_list, draining, client.timeouts().tcp_fin, own)
             self._next_listing = began + (time.monotonic() - began) / LISTING_SHARE
         if draining and self._tracked is not None:
             self._tracked = await asyncio.to_thread(count_tracked, draining, client.timeouts().tcp)
@@ -137,7 +136,7 @@ def _may_set_reuse(spec: DirectorSpec) -> bool:
     return spec.manage_sysctls and not is_configured and read_number(_REUSE.name) == 1
 
 
-def _list(draining: Draining, fin_timeout: int, is_own: IsOwn) -> dict[Subject, int]:
+def _list(draining: Draining, fin_timeout: int, own: Container[Address]) -> dict[Subject, int]:
     """Return the open connections of each server; nothing if they cannot be listed. It blocks."""
     addresses = {server.address for _, servers in draining for server in servers}
     if (entries := unclosed_entries(addresses, LISTING_TIMEOUT)) is None:
@@ -151,7 +150,7 @@ def _list(draining: Draining, fin_timeout: int, is_own: IsOwn) -> dict[Subject, 
             reschedules and state == "FIN_WAIT" and entry.left < fin_timeout - FIN_SILENCE,
         )
         for state, entry in entries
-        if not is_own(entry.client.address)  # the probes of this director never end
+        if entry.client.address not in own  # the probes of this director never end
     )
     found = {}
     for virtual, servers in draining:
