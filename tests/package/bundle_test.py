@@ -77,6 +77,9 @@ def test_it_serves_under_its_units_and_apache_sees_the_client(release, tmp_path)
     built = subprocess.run([ROOT / "packaging/bundle.sh"], check=True, stdout=subprocess.PIPE)
     disk = disk_with(ROOT / built.stdout.decode().splitlines()[-1], release)
     with installed_director(disk, SITE) as network, place(tmp_path) as room:
+        shared = network.vm.run("find /opt/lvskeeper/share -type f -printf '%f '").split()
+        taken = {file.name for file in (ROOT / "packaging/monitoring").iterdir()}
+        assert {*shared} >= {*taken, "monitoring.md", "deploy.yml"}
         vm = network.vm
         assert vm.call("compgen -c python; ldconfig -p | grep libbpf")[1] == ""
         vm.run(SETUP)
