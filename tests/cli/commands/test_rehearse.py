@@ -500,11 +500,26 @@ def test_public_pairs(pair, cause):
     assert all(cause in one for one in messages)
 
 
+def filled_in(template):
+    """Return Ansible's file for one director and one server, without the secrets."""
+    values = {
+        r"include .*|{%.*|@\^?{{ name }} ": "",
+        r"address {{.*": "address 198.51.100.2",
+        r"peer {{.*": "peer 198.51.100.3",
+        r"{{.*?}}": "192.0.2.21",
+    }
+    for pattern, value in values.items():
+        template = re.sub(pattern, value, template)
+    return template
+
+
 def documented():
     """Yield the complete configurations with VRRP in the examples and in the documentation."""
     yield "conf/pair", [*sorted((ROOT / "conf/pair").glob("director?.conf"))]
     for file in sorted((ROOT / "conf").rglob("*.*")):
-        if "vrrp_instance" in file.read_text() and file.parent.name != "pair":
+        if file.suffix == ".j2":
+            yield file.name, filled_in(file.read_text())
+        elif "vrrp_instance" in file.read_text() and file.parent.name != "pair":
             yield file.name, [file, file]
     for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))):
         blocks = re.findall(r"^```\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)

@@ -317,6 +317,7 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_real_server_silent": each(_destinations, 0),
     "lvskeeper_real_server_suspect": each(0, 0),
     "lvskeeper_real_server_moved_clients_total": each(0, 0),
+    "lvskeeper_real_server_order_age_seconds": each(0, 0),
     "lvskeeper_real_server_weight": each(_destinations, 1),
     "lvskeeper_real_server_state_age_seconds": each(_destinations, 0, LIFE),
     "lvskeeper_real_server_connections": listed(lambda it: 2 * _destinations(it)),
