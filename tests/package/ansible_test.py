@@ -84,7 +84,9 @@ class Controller:
         variables = "LC_ALL=C.UTF-8", f"ANSIBLE_HOME={self.folder}"
         command = ["env", "-C", str(self.folder), *variables, *shell, *words]
         done = self._client.run(command, check=False, timeout=TEST_SECONDS)
-        sys.stdout.write(f"== {line}: {time.monotonic() - began:.0f} s\n{done.stdout}")
+        sys.stdout.write(
+            f"== {time.strftime('%T')} {line}: {time.monotonic() - began:.0f} s\n{done.stdout}"
+        )
         sys.stdout.flush()
         assert done.returncode == status
         return done.stdout, len(re.findall(r" changed=[1-9]", done.stdout))

@@ -1,7 +1,9 @@
 """The manual's pair in two VMs, and its clients."""
 
 import contextlib
+import sys
 import threading
+import time
 from dataclasses import replace
 
 from support.package.conf_sites import SITES
@@ -27,9 +29,11 @@ def visitors(network):
 
     def visit():
         while not done.wait(VISIT_INTERVAL):
+            began = time.strftime("%T")
             try:
                 results.append(network.query(SERVICE)["server"])
             except OSError as error:
+                sys.stdout.write(f"a request from {began} to {time.strftime('%T')}: {error!r}\n")
                 results.append(error)
 
     thread = threading.Thread(target=visit)
