@@ -77,6 +77,8 @@ PARTS = (
     Part("copies", "what state_sync sends or deletes", (
         Program("all", "chaos.copies FNAT NAT DR"),
         Program("all-delayed", "chaos.copies FNAT NAT DR --copy-after 1 --seed 2"),
+    )),
+    Part("copies-nat", "the same, without IPVS's sync daemon", (
         Program("nat", "chaos.copies FNAT NAT --seed 3"),
         Program("nat-delayed", "chaos.copies FNAT NAT --copy-after 1 --seed 4"),
     )),
