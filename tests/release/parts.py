@@ -78,7 +78,7 @@ PARTS = (
         Program("all", "chaos.copies FNAT NAT DR"),
         Program("all-delayed", "chaos.copies FNAT NAT DR --copy-after 1 --seed 2"),
     )),
-    Part("copies-nat", "the same, without IPVS's sync daemon", (
+    Part("copies_nat", "the same, without IPVS's sync daemon", (
         Program("nat", "chaos.copies FNAT NAT --seed 3"),
         Program("nat-delayed", "chaos.copies FNAT NAT --copy-after 1 --seed 4"),
     )),
