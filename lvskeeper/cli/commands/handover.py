@@ -62,10 +62,7 @@ def run(args: argparse.Namespace) -> int:
     client = Client(args.run_dir)
     text = args.output == "text"
     before = client.get("/handover", HandoverProgressView)
-    request = {
-        "cancel": args.cancel,
-        "reason": args.reason or next(filter(None, _orders(before)), ""),
-    }
+    request = {"cancel": args.cancel, "reason": args.reason}
     if before.instances or args.instances:  # a daemon of an older version knows neither
         request |= {"instances": args.instances, "force": args.force}
     if args.if_needed:

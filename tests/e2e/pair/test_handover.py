@@ -129,6 +129,28 @@ ends, test_story = side_by_side([
 ])  # fmt: skip
 
 
+def test_a_repetition_keeps_its_reason_and_another_instance_does_not_get_it(tmp_path, monkeypatch):
+    def hand_over(*words):
+        found = json.loads(one.command("handover", *words, "-o", "json").stdout)
+        orders = (instance["handover"] for instance in found["progress"]["instances"])
+        return found["changed"], [order and order["reason"] for order in orders]
+
+    monkeypatch.setenv("PYTHONPATH", f"{ROOT / 'tests'}:{ROOT}")
+    text = "".join(
+        f"vrrp_instance {name} {{\ninterface eth0\nvirtual_router_id {number}\n"
+        f"virtual_ipaddress {{\n192.0.2.{number}\n}}\n}}\n"
+        for number, name in enumerate("ab", 10)
+    )
+    with joined_pair(tmp_path, text, in_memory=True) as (_, one, two):
+        one.start(master=True)
+        two.start(master=False)
+        assert hand_over("a", "--force", "--reason", "cable") == (True, ["cable", None])
+        assert hand_over("a", "--force") == (False, ["cable", None])
+        assert hand_over("b", "--force") == (True, ["cable", ""])
+        assert hand_over("--cancel", "--if-needed") == (True, [None, None])
+        assert hand_over("--cancel", "--if-needed") == (False, [None, None])
+
+
 def test_the_peer_must_serve_the_same_virtual_servers(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", f"{ROOT / 'tests'}:{ROOT}")
     text = TEXT.replace("interface eth0", f"interface eth0\nversion 3\nadvert_int {QUICK}")

@@ -88,8 +88,9 @@ class Handover(Component):
         if not self._announcing():
             hint = "Add announce to the virtual servers that other nodes serve, too."
             raise RequestError("refused", "no virtual server has announce", hint)
-        self._save(HandoverOrder(asyncio.get_running_loop().time(), by, stored(reason)))
-        self._emit(events.HandoverBegan(len(self._vips.here), by, stored(reason)))
+        reason = stored(reason) or (self._order.reason if self._order else "")
+        self._save(HandoverOrder(asyncio.get_running_loop().time(), by, reason))
+        self._emit(events.HandoverBegan(len(self._vips.here), by, reason))
         await self.withdraw()
 
     async def cancel(self, by: str) -> None:

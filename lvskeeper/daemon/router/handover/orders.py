@@ -178,7 +178,8 @@ class HandoverOrders(Component):
         names = [self._instances.runtimes[key].name for key in keys]
         unchecked = not all(doubt.peer for doubt in doubts)
         lowered = max((doubt.lowered for doubt in doubts), default=0)
-        now, reason = self._loop.time(), stored(request.reason)
+        earlier = (self._order_of[key].reason for key in keys if key in self._order_of)
+        now, reason = self._loop.time(), stored(request.reason) or next(earlier, "")
         known_loss = self._election.greatest_loss(keys, now)
         order = Order(now, by, reason, unchecked, lowered, known_loss)
         if request.instances:
