@@ -15,7 +15,13 @@ from msgspec.structs import replace
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
-from lvskeeper.cli.waiting import TRANSIENT_ERRORS, unhealthy, wait_until_none, without_clients
+from lvskeeper.cli.waiting import (
+    POLL_INTERVAL,
+    TRANSIENT_ERRORS,
+    unhealthy,
+    wait_until_none,
+    without_clients,
+)
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.views.director import OrderView, OverridesView, VirtualView
@@ -24,9 +30,6 @@ from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import MAX_REASON, format_count
 
 T = TypeVar("T")
-
-POLL_INTERVAL: Final = 0.5
-"""Seconds between two requests of ``drain --wait``."""
 
 RESTART_TIMEOUT: Final = 60.0
 """Seconds that ``--wait`` waits for a daemon or IPVS process that restarts."""

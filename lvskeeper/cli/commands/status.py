@@ -105,8 +105,10 @@ def run(args: argparse.Namespace) -> int:
     if args.names is not None:
         print("\n".join(_names(client.snapshot(), args.names)))
         return ExitStatus.OK
-    if args.is_ready or args.is_master is not None or args.is_serving is not None:
+    if args.is_master is not None or args.is_serving is not None:
         return _answer(client.snapshot(args.is_serving or ""), args.is_master, args.is_serving)
+    if args.is_ready:
+        return ExitStatus.OK
     if args.watch is None:
         return _show_cluster(client, args) if args.cluster else _show(client, args)
     if args.watch <= 0:
