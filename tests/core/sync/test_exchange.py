@@ -112,3 +112,14 @@ def test_copies_that_lvskeeper_changes_are_no_clients_of_the_peer():
     for arrived in (0, 1):
         [*exchange.on_reading(Reading(Figures(injected=arrived), has_written_copies=True), 21)]
         assert exchange.peer.has_clients == arrived
+
+
+def test_new_beacons_start_searches_at_a_limited_rate():
+    pair = ModelPair().run(100)
+    (effects := pair.serving.other.effects).clear()
+    for _ in range(3):
+        pair.serving.kill_conntrackd()
+        pair.run(9)
+    assert effects.count(Task.FIND_MISSED_ENDS) == 2, "one marking and one deletion"
+    pair.run(CALM)
+    assert effects.count(Task.FIND_MISSED_ENDS) == 4

@@ -10,6 +10,7 @@ from support.networks.fullnat_net import empty_namespace, run
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
+from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
@@ -306,3 +307,22 @@ def test_the_right_to_ping_is_seen_to_where_a_check_needs_it(tmp_path: Path, man
     assert [type(event) for event in tree.events] == [kind]
     own_group = str(os.getegid())
     assert groups.read_text().split() == ([own_group, own_group] if manage else ["1", "0"])
+
+
+@pytest.mark.parametrize(
+    ("changes", "wanted"),
+    [
+        ({}, [2700, 2700, 180]),
+        ({"timeouts": Timeouts(tcp=7200)}, [21_600, 21_600, 180]),
+        ({"manage_sysctls": False}, [300, 300, 60]),
+        ({"state_sync": None}, [300, 300, 60]),
+    ],
+)
+def test_copies_get_timeouts_that_outlast_those_in_ipvs(tmp_path, changes, wanted):
+    tree, prefix = Tree(tmp_path), "netfilter/nf_conntrack_tcp_timeout_"
+    defaults = {"unacknowledged": 300, "max_retrans": 300, "close_wait": 60}
+    for name, seconds in defaults.items():
+        tree.write(prefix + name, seconds)
+    tree.keeper.apply(replace(SPEC, **{"state_sync": StateSyncSpec()} | changes), MAINLINE)
+    assert [tree.read(prefix + name) for name in defaults] == wanted
+    assert not [*tree.keeper.problems()]

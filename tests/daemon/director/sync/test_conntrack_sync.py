@@ -47,7 +47,7 @@ from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.core.sync.transfer import conntrackd as pure
 from lvskeeper.core.sync.transfer import hiding, readiness, resends
 from lvskeeper.core.sync.transfer.readiness import Risk
-from lvskeeper.daemon.director.sync import conntrackd_process
+from lvskeeper.daemon.director.sync import conntrackd_process, sync_status
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
@@ -461,6 +461,25 @@ def test_a_backup_counts_only_copies_even_if_conntrackd_takes_them_for_its_own(p
                     await sides["b"].status._count()
                     assert sides["b"].view.from_peer == 1
             await flow.close()
+
+    with pair.inside("b"):
+        run(work())
+
+
+def test_in_a_large_table_only_a_job_counts_the_copies(pair, monkeypatch):
+    async def work():
+        async with both(pair) as sides:
+            add_entries(pair, "a", 1000)
+            await until(lambda: pair.entries("b") == 1000)
+            status, (job,) = sides["b"].status, sides["b"].status.jobs()
+            assert not job.when()
+            monkeypatch.setattr(sync_status, "SMALL_TABLE", 500)
+            await status._count(sync_status.SMALL_TABLE)
+            assert (sides["b"].view.from_peer, job.when()) == (0, True)
+            await sides["a"].stop()  # a refresh replaces copies during the count
+            await until(lambda: sides["b"].reported(events.StateSyncPeerLost))
+            await job.work()
+            assert sides["b"].view.from_peer == 1000
 
     with pair.inside("b"):
         run(work())
