@@ -130,7 +130,8 @@ class Exchange:
         """Return whether servers may have local ports in TIME_WAIT that only the peer knows."""
         spec, role = self.spec, self.role
         since = max(role.gained_at, self.peer.may_have_served_at if spec.copy_after else -inf)
-        return spec.is_pair and not spec.may_split and role.lost_at <= since > now - TIME_WAIT
+        is_recent = since >= role.lost_at and now < since + TIME_WAIT
+        return spec.is_pair and not spec.may_split and is_recent
 
     # -- the file and VRRP
 

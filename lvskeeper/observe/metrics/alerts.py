@@ -52,7 +52,7 @@ _REBOOTING: Final = (
     "(max_over_time(lvskeeper_vrrp_handover_age_seconds[10m]) "
     "unless on (job, instance) lvskeeper_info)"
 )
-"""A director that has gone during a handover, less than 10 minutes ago."""
+"""A director that is gone, and was handed over within the last 10 minutes."""
 
 ALERTS: Final = (
     Alert(
