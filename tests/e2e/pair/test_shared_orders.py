@@ -71,7 +71,7 @@ def test_a_drain_waits_for_the_connections_of_both(pair):
     command = one.command_line("drain", SECOND, "--wait")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
         assert any(line.startswith("on lb2: draining") for line in waiting.stdout)
-        assert one.daemon.events("drain_ended")
+        one.daemon.wait_for("drain_ended")
         assert waiting.poll() is None
         end_connections(two)
         assert waiting.stdout.read().endswith("on lb2: drained\n")
