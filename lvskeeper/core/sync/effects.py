@@ -20,6 +20,7 @@ class Step(Enum):
     REPORT_ALL = auto()
     """Let the kernel report its entries, because conntrackd must not list them."""
     COPY_YOUNG = auto()
+    """Send the handshakes, and the connections that ``copy_after`` holds back."""
     REMOVE_BEACON = auto()
     READ_COPIES = auto()
     """Give the present copies to the ``search``."""

@@ -99,8 +99,8 @@ class Exchange:
     def needs_beacon(self) -> bool:
         """Whether to keep a beacon, because conntrackd has every connection of the pair."""
         is_master = self.is_running and self.mode is Mode.MASTER and self.role.vrrp.alone
-        is_behind = not {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self.outlook.risks or ())
-        return self.spec.is_managed_pair and is_master and self.cache.is_complete and not is_behind
+        is_late = not {Risk.OVERRUN, Risk.DELAYED}.isdisjoint(self.outlook.risks or ())
+        return self.spec.is_managed_pair and is_master and self.cache.is_complete and not is_late
 
     @property
     def keeps(self) -> bool | None:
@@ -186,7 +186,7 @@ class Exchange:
         self.figures, self.read_at = replace(new, own=own), now
         self._arrived = new.injected + new.updated - before.injected - before.updated
         self._refresh_interval = refresh_pause(reading.entries, reading.shortest_timeout)
-        cache.is_behind |= self._arrived > 0
+        cache.lacks_entries |= self._arrived > 0
         if new.overruns > before.overruns:
             cache.hiding.on_overrun(now)
             if self.mode is Mode.MASTER:
@@ -206,7 +206,7 @@ class Exchange:
         has_changed = peer.on_packets(now, has_packets=has_packets, has_clients=has_clients)
         alone_since = self.role.alone_since if self.spec.is_pair else inf
         peer.on_entries(self._arrived, alone_since, self._refresh_interval, now)
-        cache.needs_rebuild |= peer.stopped_at == now and cache.is_behind
+        cache.needs_rebuild |= peer.stopped_at == now and cache.lacks_entries
         self._resends.must_pull |= withholding.on_poll(now, has_client=reading.has_client)
         if withholding.is_lasting and not was_lasting:
             yield News.WITHHOLDS
@@ -363,7 +363,7 @@ class Exchange:
             if self.spec.copy_after:  # otherwise there are hardly any
                 self.outlook.expect_transfer(now)
             # The renewal must first see these connections, because IPVS has entries for them.
-            if not any(found.is_behind(self.moves) for found in self.renewals.values()):
+            if not any(found.awaits_pass(self.moves) for found in self.renewals.values()):
                 ports.deletion = ports.deletion or object()
         if ports.deletion:
             yield Task.FREE_LOCAL_PORTS

@@ -7,30 +7,20 @@ import contextlib
 import secrets
 from typing import Final, final
 
-from lvskeeper.core.ipvs.types import Family, Protocol
-from lvskeeper.core.sync.transfer.conntrackd import DEFAULT_PORT
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack import client as ct
-from lvskeeper.kernel.conntrack.own_entries import LASTING, tuple_of
+from lvskeeper.kernel.conntrack.own_entries import LASTING
+from lvskeeper.kernel.conntrack.sentinel import marker
 from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
-from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.netlink import attribute
-from lvskeeper.units import parse_address
 
 ENTRY_TIMEOUT: Final = 86_400
 """Seconds until a new entry is needed. It is never renewed, because conntrackd would send that."""
 
 _MARK: Final = 8
 """``CTA_MARK``, which holds the number."""
-_ADDRESS: Final = parse_address("127.0.0.2")  # conntrackd ignores 127.0.0.1
-_FLOW: Final = Flow(_ADDRESS, _ADDRESS, Protocol.UDP, (0, DEFAULT_PORT))
-_KEY: Final = tuple_of(ct.TUPLE_ORIGINAL, _FLOW)
-_ENTRY: Final = (
-    _KEY
-    + tuple_of(ct.TUPLE_REPLY, _FLOW.reply)
-    + attribute(ct.ENTRY_TIMEOUT, ENTRY_TIMEOUT.to_bytes(4))
-    + LASTING
-)
+_KEY, _ENTRY = marker("127.0.0.2", ENTRY_TIMEOUT)  # conntrackd ignores 127.0.0.1
 _FAILURES: Final = NetlinkError, NetlinkLostError, OperatorError
 
 
@@ -47,7 +37,7 @@ class Beacon:
         with contextlib.suppress(*_FAILURES):
             if not self._conntrack.get(_KEY, Family.INET):
                 number = attribute(_MARK, secrets.token_bytes(4))
-                self._conntrack.try_to_create(_ENTRY + number, Family.INET)
+                self._conntrack.try_to_create(_ENTRY + LASTING + number, Family.INET)
             self.placed = True
 
     def take(self) -> int | None:

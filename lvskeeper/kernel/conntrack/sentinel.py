@@ -4,6 +4,7 @@ import errno
 from typing import Final, final
 
 from lvskeeper.core.ipvs.types import Family, Protocol
+from lvskeeper.core.sync.transfer.conntrackd import DEFAULT_PORT
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.own_entries import LASTING, tuple_of
 from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkError, NetlinkLostError
@@ -15,14 +16,15 @@ from lvskeeper.units import parse_address
 ENTRY_TIMEOUT: Final = 3600
 """Seconds for which the entry outlives the last call of :meth:`Sentinel.was_flushed`."""
 
-_LOOPBACK: Final = parse_address("127.0.0.1")
-_FLOW: Final = Flow(_LOOPBACK, _LOOPBACK, Protocol.UDP, (0, 3780))
-_ORIGINAL: Final = tuple_of(ct.TUPLE_ORIGINAL, _FLOW)
-_ENTRY: Final = (
-    _ORIGINAL
-    + tuple_of(ct.TUPLE_REPLY, _FLOW.reply)
-    + attribute(ct.ENTRY_TIMEOUT, ENTRY_TIMEOUT.to_bytes(4))
-)
+
+def marker(address: str, timeout: int) -> tuple[bytes, bytes]:
+    """Return the key and the whole of an entry for UDP from port 0 of a loopback *address*."""
+    flow = Flow(parse_address(address), parse_address(address), Protocol.UDP, (0, DEFAULT_PORT))
+    key, reply = tuple_of(ct.TUPLE_ORIGINAL, flow), tuple_of(ct.TUPLE_REPLY, flow.reply)
+    return key, key + reply + attribute(ct.ENTRY_TIMEOUT, timeout.to_bytes(4))
+
+
+_ORIGINAL, _ENTRY = marker("127.0.0.1", ENTRY_TIMEOUT)
 
 
 @final

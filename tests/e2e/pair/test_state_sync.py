@@ -51,6 +51,8 @@ OPEN: Final = ("--state", "ESTABLISHED")
 SILENCE: Final = (
     "table inet silence { chain out { type filter hook output priority 0; udp dport 3780 drop; }; }"
 )
+ONLY_SYN: Final = """table inet only_syn { chain out { type filter hook postrouting priority 0;
+    tcp dport 80 tcp flags & syn == 0 drop; }; }"""
 QUESTION: Final = b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n"
 
 
@@ -119,6 +121,23 @@ def test_a_handover_copies_the_connections_that_are_too_young(site: SyncedPair) 
         hand_over(site)
         assert clients.survivors() == dict.fromkeys(kinds, 3)
     copy_after(site, 0)
+
+
+def test_a_handover_keeps_a_handshake_whose_last_packet_is_on_its_way(site: SyncedPair) -> None:
+    client = site.pair.lab.client
+    client.run(["nft", ONLY_SYN])
+    try:
+        waiting = [connect_in(client, vip, 80, TIMEOUT) for vip in (VIP4, VIP6)]
+        for connection in waiting:
+            connection.sendall(QUESTION)
+        assert len(replies(site, site.active, "-d", VIP4, "--state", "SYN_RECV")) == 1
+        hand_over(site)
+    finally:
+        client.run(["nft", "delete table inet only_syn"])
+    for connection in waiting:
+        with connection:
+            assert connection.recv(1 << 16).startswith(b"HTTP/1.1 200")
+    wait_until(lambda: is_ready(site), "both directors keep connections")
 
 
 def has_hold(site: SyncedPair, number: int) -> bool:

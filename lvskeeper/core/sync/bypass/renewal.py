@@ -60,11 +60,14 @@ class Sighting(NamedTuple):
 
 @final
 class Moves(NamedTuple):
-    """When any clients last moved, when they moved to the peer, and when it may have had some."""
+    """Only the director that serves a connection sees its packets, and so its silence."""
 
     changed_at: float = -inf
+    """When any clients last changed directors."""
     lost_at: float = -inf
+    """When any last moved to the peer."""
     shared_at: float = -inf
+    """When the peer may last have had clients too."""
     is_alone: bool = False
 
 
@@ -121,7 +124,6 @@ class Renewals:
         """IPVS's timeout at the last pass. The renewed entries keep it if a reload raises it."""
         self.is_needed = self.is_first_pass = False
         self._moves = Moves()
-        """Only the director that serves a connection sees its packets, and so its silence."""
 
     @property
     def adopts(self) -> bool:
@@ -146,7 +148,7 @@ class Renewals:
             self._adoptions, self._has_served = ADOPTING_PASSES, True
         self._moves = moves
 
-    def is_behind(self, moves: Moves) -> bool:
+    def awaits_pass(self, moves: Moves) -> bool:
         """Return whether it has yet to read connection tracking after the last of the *moves*."""
         return self.is_needed and (self.is_first_pass or moves.changed_at != self._moves.changed_at)
 

@@ -46,7 +46,7 @@ class Phase(Enum):
     AWAIT_PROOF = auto()
     DELETE = auto()
     PULL_AGAIN = auto()
-    """Ask for all entries again: a copy that needed a stale one's local port has a wrong one."""
+    """Ask for all entries again: a copy that needed a deleted one's port has a wrong one."""
     DONE = auto()
 
 
@@ -119,7 +119,7 @@ class EndSearch:
         self.phase = Phase.PULL
 
     def on_deleted(self, count: int) -> None:
-        """Note that *count* stale copies were deleted."""
+        """Note that *count* marked copies were deleted."""
         self.phase = Phase.PULL_AGAIN if count else Phase.DONE
 
 

@@ -33,7 +33,7 @@ RECENT: Final = 3.0
 class _Wait:
     began: float
     withholds_at: float
-    renewed_at: float
+    triggered_at: float
     """When the peer last was silent or sent entries."""
     has_clients: bool = False
     first_entry_at: float = inf
@@ -42,8 +42,8 @@ class _Wait:
     def is_request_due(self, now: float) -> bool:
         if now < self.began + ANSWER_TIMEOUT:  # an answer would disturb a master that has clients
             return False
-        pause = min(self.renewed_at - self.first_entry_at, MAX_REQUEST_INTERVAL)
-        return self.requested_at == inf and now > self.renewed_at + pause
+        pause = min(self.triggered_at - self.first_entry_at, MAX_REQUEST_INTERVAL)
+        return self.requested_at == inf and now > self.triggered_at + pause
 
 
 @final
@@ -67,7 +67,7 @@ class Withholding:
     def is_lasting(self) -> bool:
         """Whether to log it: the peer has sent entries for longer than after a move."""
         wait = self._wait if self.is_active else None
-        return wait is not None and wait.renewed_at - wait.first_entry_at > PEER_TIMEOUT
+        return wait is not None and wait.triggered_at - wait.first_entry_at > PEER_TIMEOUT
 
     def follow_role(self, now: float, *, watches: bool, sends: bool) -> None:
         """Note whether it *watches* as master of all instances, and whether conntrackd *sends*."""
@@ -84,12 +84,12 @@ class Withholding:
         if self._peer.is_quiet and not (was_quiet or self.awaits_client):
             self._wait = None  # its clients came before this failure
         if self.watches and (self._peer.is_quiet or self._peer.has_clients):
-            self._renew_wait(now)
+            self._trigger_wait(now)
         wait = self._wait
         if wait is None:
             return False
         if wait.has_clients:
-            if now >= wait.renewed_at + PEER_TIMEOUT:
+            if now >= wait.triggered_at + PEER_TIMEOUT:
                 self._wait = None
             return False
         if has_packets and now >= wait.requested_at + ANSWER_TIMEOUT:
@@ -100,11 +100,11 @@ class Withholding:
             wait.requested_at = now
         return asks
 
-    def _renew_wait(self, now: float) -> None:
+    def _trigger_wait(self, now: float) -> None:
         # A peer that sends has clients, and may use this director's local ports already.
         timeout = CLIENT_TIMEOUT if self._peer.is_quiet else ANSWER_TIMEOUT
         wait = self._wait = self._wait or _Wait(now, now + timeout, now)
-        wait.renewed_at, wait.requested_at = now, inf
+        wait.triggered_at, wait.requested_at = now, inf
         wait.first_entry_at = inf if self._peer.is_quiet else min(wait.first_entry_at, now)
         if self._peer.is_quiet and wait.has_clients:
             self._served_alone_at = now

@@ -6,11 +6,8 @@ IPVS and the access rules, and hang if any service has SYN cookies.
 :mod:`lvskeeper.core.sync.ownership.local_ports` has the reasons for the local ports.
 """
 
-import asyncio
-import contextlib
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 from typing import Final, final
 
@@ -18,8 +15,8 @@ from lvskeeper.core.sync.effects import Task
 from lvskeeper.core.sync.ownership.local_ports import TIME_WAIT
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
-from lvskeeper.kernel.conntrack.client import ConntrackClient
-from lvskeeper.kernel.conntrack.ended_entries import forget_leftovers, mark_ended, replace_stuck
+from lvskeeper.daemon.director.sync.tracked_connections import walk_entries
+from lvskeeper.kernel.conntrack.tcp_states import forget_leftovers, mark_ended, replace_stuck
 from lvskeeper.typing_compat import override
 
 SHARE: Final = 0.1
@@ -44,35 +41,19 @@ class BlockedPorts(Component):
 
     async def _free_client_ports(self) -> None:
         exchange, split = self._exchange, self._exchange.claim.split
-        await _walk(  # conntrackd sends each entry that changes
+        await walk_entries(  # conntrackd sends each entry that changes
             partial(mark_ended, split=split),
             lambda: exchange.claim.split is split and exchange.cache.withheld is None,
         )
 
     async def _free_local_ports(self) -> None:
         if deletion := self._exchange.local_ports.deletion:
-            await _walk(forget_leftovers, lambda: self._exchange.local_ports.deletion is deletion)
+            await walk_entries(
+                forget_leftovers, lambda: self._exchange.local_ports.deletion is deletion
+            )
             await self._sync.handle(partial(self._exchange.on_local_ports_freed, deletion))
 
     async def _replace_refused(self) -> None:
         if self._exchange.expects_refused_ports(time.monotonic()):
             self._sync.begin(Task.REPLACE_LOCAL_PORTS)
-            await _walk(partial(replace_stuck, seconds=TIME_WAIT), lambda: True)
-
-
-async def _walk(
-    steps: Callable[[ConntrackClient], Iterator[None]], goes_on: Callable[[], bool]
-) -> None:
-    """Run *steps* in a thread, as long as it *goes_on* and the caller is not cancelled."""
-    cancelled = threading.Event()
-
-    def walk() -> None:
-        with contextlib.closing(ConntrackClient()) as conntrack:
-            for _ in steps(conntrack):
-                if cancelled.is_set() or not goes_on():
-                    return
-
-    try:
-        await asyncio.to_thread(walk)
-    finally:
-        cancelled.set()
+            await walk_entries(partial(replace_stuck, seconds=TIME_WAIT), lambda: True)

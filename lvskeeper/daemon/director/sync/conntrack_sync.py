@@ -22,7 +22,7 @@ from lvskeeper.daemon.director.sync.check_sources import check_sources
 from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess
 from lvskeeper.daemon.director.sync.listeners import ClientTraffic, CopyEvents
 from lvskeeper.daemon.director.sync.sync_status import SyncStatus
-from lvskeeper.daemon.director.sync.tracked_connections import copies_of_peer
+from lvskeeper.daemon.director.sync.tracked_connections import copies_of_peer, walk_entries
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError, for_operator
@@ -30,11 +30,12 @@ from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.beacon import Beacon
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.kernel.conntrack.table_size import entries
+from lvskeeper.kernel.conntrack.tcp_states import finish_handshakes
 from lvskeeper.typing_compat import override
 
 POLL_INTERVAL: Final = 1.0
 READ_TIMEOUT: Final = 1.0
-"""Seconds for :attr:`Step.READ_COPIES`, because the start of conntrackd waits for it."""
+"""Seconds for a walk through the kernel's table that the start of conntrackd waits for."""
 
 
 @final
@@ -223,7 +224,7 @@ class ConntrackSync(Component):
                 self.begin(effect)
 
     async def _take_step(self, step: Step) -> None:
-        exchange, young = self.exchange, self._young
+        exchange, young, until = self.exchange, self._young, time.monotonic() + READ_TIMEOUT
         match step:
             case Step.START:
                 await self._find_sources()
@@ -242,10 +243,12 @@ class ConntrackSync(Component):
                 young.report_all()
             case Step.COPY_YOUNG:
                 with contextlib.suppress(OperatorError):  # a failure must not delay the new mode
+                    await walk_entries(finish_handshakes, lambda: time.monotonic() < until)
                     await young.copy_all()
+                    await self._process.control.figures()  # gives it time to send before a restart
             case Step.REMOVE_BEACON:
                 self._beacon.take()
             case Step.READ_COPIES:
-                copies = copies_of_peer(self._applied, time.monotonic() + READ_TIMEOUT)
+                copies = copies_of_peer(self._applied, until)
                 with contextlib.suppress(OperatorError):
                     exchange.search.on_copies(await asyncio.to_thread(list, copies))

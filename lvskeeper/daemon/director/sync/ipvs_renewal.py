@@ -107,7 +107,7 @@ class IpvsRenewal(Component):
                 return self._renewals.take_dropped(conntrack.has_ended, now)
 
         if dropped := await asyncio.to_thread(find):
-            await self._sync.send_to_own_kernel((), still_unused(dropped))
+            await self._sync.send_to_own_kernel(still_unused(dropped), ended=True)
 
     async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
         renewals, is_synced = self._renewals, self._sync.brings_entries()
@@ -142,13 +142,13 @@ class IpvsRenewal(Component):
         made = await asyncio.to_thread(plan)
         if self._closed.is_set():
             return
-        if made.silent and not renewals.is_behind(self._exchange.moves):
+        if made.silent and not renewals.awaits_pass(self._exchange.moves):
             await asyncio.to_thread(forget, made.silent)
         renewed = made.renew
         if renewed and self._protocol is Protocol.UDP:
             renewed = self._with_server(spec, renewed)
         if renewed:
-            await self._sync.send_to_own_kernel(renewed, ())
+            await self._sync.send_to_own_kernel(renewed)
 
     def _with_server(self, spec: DirectorSpec, flows: list[OpenConnection]) -> list[OpenConnection]:
         """Skip flows whose server has left IPVS: their entries would keep them from another one."""

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Iterable, Iterator
-from itertools import chain
 from math import inf
 from typing import Final, final
 
@@ -72,10 +71,8 @@ class IpvsSync(Component):
     @property
     def running(self) -> str:
         """The running daemons of the director: ``master``, ``backup``, ``both`` or ``none``."""
-        states = [state.name.lower() for state in self._own]
-        if len(states) > 1:
-            return "both"
-        return states[0] if states else "none"
+        names = [state.name.lower() for state in self._own] or ["none"]
+        return "both" if len(names) > 1 else names[0]
 
     @property
     def lacking(self) -> bool:
@@ -111,33 +108,24 @@ class IpvsSync(Component):
         return not all(map(_is_local, self._director.client.daemons()))
 
     async def send_to_own_kernel(
-        self, renewed: Iterable[OpenConnection], ended: Iterable[OpenConnection]
+        self, connections: Iterable[OpenConnection], *, ended: bool = False
     ) -> None:
-        """Send messages to this machine's backup daemon, and start one meanwhile if none runs.
+        """Renew or end entries by this machine's backup daemon; start one meanwhile if none runs.
 
         A thread takes each connection just before its message.
         """
-        async with self._sending:
-            await self._send_to_own_kernel(renewed, ended)
-
-    async def _send_to_own_kernel(
-        self, renewed: Iterable[OpenConnection], ended: Iterable[OpenConnection]
-    ) -> None:
         client = self._director.client
-        daemon = _backup_daemon(client) or _start_local(client)
-        messages = chain(
-            encode_connections(daemon.sync_id, renewed),
-            encode_connections(daemon.sync_id, ended, ended=True),
-        )
-        probe = encode_probe(daemon.sync_id)
-        try:
-            with contextlib.closing(SyncSocket(daemon, local=True)) as sender:
-                sender.send(probe)
-                await asyncio.to_thread(sender.send_slowly, messages)
-                await asyncio.sleep(READ_TIME)
-                has_arrived = probe in sender.receive()
-        finally:
-            _stop_local(client)
+        async with self._sending:
+            daemon = _backup_daemon(client) or _start_local(client)
+            messages = encode_connections(daemon.sync_id, connections, ended=ended)
+            try:
+                with contextlib.closing(SyncSocket(daemon, local=True)) as sender:
+                    sender.send(probe := encode_probe(daemon.sync_id))
+                    await asyncio.to_thread(sender.send_slowly, messages)
+                    await asyncio.sleep(READ_TIME)
+                    has_arrived = probe in sender.receive()
+            finally:
+                _stop_local(client)
         if not has_arrived:
             group, port = target_of(daemon)
             raise OperatorError(

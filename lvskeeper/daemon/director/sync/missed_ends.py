@@ -55,7 +55,7 @@ class MissedEnds(Component):
                     await asyncio.to_thread(forget, takewhile(is_current, stale))
                     candidates = takewhile(is_current, search.earlier.union(stale))
                     if gone := await asyncio.to_thread(_only_in_ipvs, candidates):
-                        await self._ipvs.send_to_own_kernel((), still_unused(gone))
+                        await self._ipvs.send_to_own_kernel(still_unused(gone), ended=True)
             finally:  # a failed deletion is given up
                 search.on_deleted(len(stale))
 

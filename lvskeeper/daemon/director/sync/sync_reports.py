@@ -45,9 +45,7 @@ def full_report(view: StateSyncView, figures: Figures, entries: int) -> events.S
 
 
 def _tristate(known: bool | None) -> str:
-    if known is None:
-        return "unknown"
-    return "yes" if known else "no"
+    return {True: "yes", False: "no", None: "unknown"}[known]
 
 
 @final

@@ -1,8 +1,10 @@
-"""Reads and changes the conntrack entries of the virtual servers. Each function blocks."""
+"""Reads and changes the conntrack entries of the virtual servers. Each plain function blocks."""
 
+import asyncio
 import contextlib
+import threading
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache
 from math import inf
 
@@ -64,3 +66,21 @@ def forget(connections: Iterable[OpenConnection]) -> None:
     with contextlib.closing(ConntrackClient()) as conntrack:
         for connection in connections:
             conntrack.forget_one(connection.protocol, connection.client, connection.virtual)
+
+
+async def walk_entries(
+    steps: Callable[[ConntrackClient], Iterator[None]], goes_on: Callable[[], bool]
+) -> None:
+    """Run *steps* in a thread, as long as it *goes_on* and the caller is not cancelled."""
+    cancelled = threading.Event()
+
+    def walk() -> None:
+        with contextlib.closing(ConntrackClient()) as conntrack:
+            for _ in steps(conntrack):
+                if cancelled.is_set() or not goes_on():
+                    return
+
+    try:
+        await asyncio.to_thread(walk)
+    finally:
+        cancelled.set()

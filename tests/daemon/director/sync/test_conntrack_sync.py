@@ -58,8 +58,8 @@ from lvskeeper.kernel.conntrack import conntrackd as kernel
 from lvskeeper.kernel.conntrack.beacon import Beacon
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
-from lvskeeper.kernel.conntrack.ended_entries import forget_leftovers, mark_ended
 from lvskeeper.kernel.conntrack.labels import Labels
+from lvskeeper.kernel.conntrack.tcp_states import forget_leftovers, mark_ended
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.kernel.system.programs import find_program

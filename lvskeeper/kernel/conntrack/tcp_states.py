@@ -1,10 +1,11 @@
-"""Changes the entries of ended and failed TCP connections around a move.
+"""Changes the entries of opening, failed and ended TCP connections around a move.
 
 Each public function walks the whole table and yields after each entry, so that the caller can give
 up. It raises :class:`~lvskeeper.errors.OperatorError`.
 """
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Final, TypeAlias
 
 from lvskeeper.core.ipvs.types import Family, Protocol
@@ -15,12 +16,16 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.labels import LabelledEntry
 from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
 from lvskeeper.kernel.nft.nfnetlink import NESTED
+from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.netlink import CodecError, attribute
 
 _Attributes: TypeAlias = dict[int, bytes]
 
 _STUCK: Final = frozenset({b"\1", b"\10"})
 """``SYN_SENT`` and ``CLOSE``: the states after an ACK to a SYN, and after the client's RST."""
+_SYN_RECV, _ESTABLISHED = b"\2", b"\3"
+_MAX_AGE: Final = 5
+"""Seconds since the server's answer. The client of an older handshake has probably gone."""
 _RESERVED: Final = b"\0"
 """``TCP_CONNTRACK_NONE``, which no packet leaves behind, and conntrackd does not send."""
 _CLOSE_INIT: Final = 4
@@ -37,17 +42,26 @@ def mark_ended(conntrack: ConntrackClient, split: Split | None = None) -> Iterat
     a *split* stays as it is, because conntrackd owns each entry that changes.
     """
     flags = attribute(ct.TCP_FLAGS_ORIGINAL, bytes((_CLOSE_INIT, _CLOSE_INIT)))  # flags and mask
-    change = attribute(ct.PROTOCOL_INFO | NESTED, attribute(ct.INFO_TCP | NESTED, flags))
-
-    def mark(identity: bytes, family: Family) -> None:
-        conntrack.change(ct.CT_NEW, identity + change, family)
 
     def is_wanted(found: _Attributes, family: Family) -> bool:
         return _has_ended_unseen(found) and (
             split is None or split.serves(*ct.destinations_of(found, family)) is not False
         )
 
-    return _walk(conntrack, ct.WITH_DESTINATION_NAT, is_wanted, mark)
+    return _walk(conntrack, ct.WITH_DESTINATION_NAT, is_wanted, partial(_set, conntrack, flags))
+
+
+def finish_handshakes(conntrack: ConntrackClient) -> Iterator[None]:
+    """Mark handshakes that only lack the client's ACK as established, so conntrackd sends them."""
+    min_timeout = (read_number("net/netfilter/nf_conntrack_tcp_timeout_syn_recv") or 0) - _MAX_AGE
+
+    def is_wanted(found: _Attributes, family: Family) -> bool:
+        is_recent = int.from_bytes(found.get(ct.ENTRY_TIMEOUT, b"")) >= min_timeout
+        return is_recent and _state_if_balanced(found, family) == _SYN_RECV
+
+    only = ct.status_filter(ct.SEEN_REPLY, ct.SEEN_REPLY | ct.ASSURED)
+    finish = partial(_set, conntrack, attribute(ct.TCP_STATE, _ESTABLISHED))
+    return _walk(conntrack, only, is_wanted, finish)
 
 
 def replace_stuck(conntrack: ConntrackClient, seconds: int) -> Iterator[None]:
@@ -93,6 +107,11 @@ def _walk(
         ct.refuse("connections", error)
 
 
+def _set(conntrack: ConntrackClient, tcp: bytes, identity: bytes, family: Family) -> None:
+    info = attribute(ct.PROTOCOL_INFO | NESTED, attribute(ct.INFO_TCP | NESTED, tcp))
+    conntrack.change(ct.CT_NEW, identity + info, family)
+
+
 def _has_ended_unseen(found: _Attributes) -> bool:
     info = ct.tcp_info(found)
     has_ended = info.get(ct.TCP_STATE) in ct.TCP_ENDED
@@ -111,11 +130,14 @@ def _is_leftover(found: _Attributes, family: Family) -> bool:
 
 def _is_stuck(found: _Attributes, family: Family) -> bool:
     status = int.from_bytes(found.get(ct.ENTRY_STATUS, b""))
-    if status & _ANSWERED_MASK != _ANSWERED or ct.ENTRY_ZONE in found:
-        return False
+    return status & _ANSWERED_MASK == _ANSWERED and _state_if_balanced(found, family) in _STUCK
+
+
+def _state_if_balanced(found: _Attributes, family: Family) -> bytes | None:
     _, service, _ = ct.ends_of(found[ct.TUPLE_ORIGINAL], family)
     server, _, _ = ct.ends_of(found[ct.TUPLE_REPLY], family)
-    return server != service and ct.tcp_info(found).get(ct.TCP_STATE) in _STUCK
+    is_balanced = server != service and ct.ENTRY_ZONE not in found
+    return ct.tcp_info(found).get(ct.TCP_STATE) if is_balanced else None
 
 
 def _reservation(found: _Attributes, family: Family, seconds: int) -> bytes:
