@@ -12,6 +12,8 @@ CHECK_DELAY: Final = 0.5
 """Seconds from a start to the first check, so that a program that exits at once does not pass."""
 RESTART_DELAY: Final = 300.0
 """Seconds after its warm-up until a resource that never works is restarted; it may only be slow."""
+PROBATION: Final = 6
+"""Intervals after a start in which its end counts as a failed start, as in a crash loop."""
 
 
 def doubled(seconds: float, times: int) -> float:
@@ -73,16 +75,15 @@ class Resource:
 
     def __init__(self, spec: ResourceSpec, now: float) -> None:
         self.spec, self.phase, self.since = spec, Phase.UNKNOWN, now
-        self.due, self._next = -inf, Action.CHECK
+        self.due, self._next, self._first_start = -inf, Action.CHECK, inf
         self.failures = 0
         """In a row. A warm-up that ends in vain uses up all attempts."""
         self.is_retired = False
         """Whether a reload has removed it, so that it only needs to stop."""
         self.is_stable = False
         """Whether it still works a whole interval after its start."""
-        self._is_doubted = self._is_left = self._is_suspect = self._has_relapsed = False
+        self._is_doubted = self._is_left = self._is_suspect = self._is_new = False
         self._ended_at = self._doubted_at = self._started_at = -inf
-        self._first_start = inf
         self._doubts = 0
         """How many commands in a row were due because of :meth:`verify`."""
 
@@ -118,7 +119,7 @@ class Resource:
 
     def _begin(self, phase: Phase, now: float) -> None:
         self._enter(phase, now)
-        self.failures, self._first_start = 0, inf
+        self.failures, self._first_start, self._is_new = 0, inf, False
 
     def verify(self, now: float) -> None:
         """Make its check due, or its start if it has no check."""
@@ -170,11 +171,12 @@ class Resource:
 
     def _on_success(self, now: float) -> None:
         self._enter(Phase.STARTED, now, Action.CHECK)
-        self.due, self._first_start = self._started_at + self.spec.interval, inf
-        if now >= self.due or not self.spec.warmup:
-            self.is_stable, self._has_relapsed = True, False
-            self.due = now + self.spec.interval if self.spec.has_check else inf
-        if not self._has_relapsed:
+        spec, was_new = self.spec, self._is_new
+        self._is_new = spec.warmup > 0 and now < self._started_at + PROBATION * spec.interval
+        self.due, self._first_start = self._started_at + spec.interval, inf
+        if now >= self.due or not spec.warmup:
+            self.is_stable, self.due = True, now + spec.interval if spec.has_check else inf
+        if not (was_new and self._is_new):  # in a crash loop, each run begins well
             self.failures = 0
 
     def _on_failed_check(self, now: float) -> None:
@@ -184,8 +186,7 @@ class Resource:
             if spec.has_stop and not self._is_suspect:  # one lost probe must not stop a service
                 self._is_suspect, self.due = True, now + FIRST_PAUSE
                 return
-            self._has_relapsed = not self.is_stable
-            self.failures += self._has_relapsed
+            self.failures += self._is_new
             self._enter(Phase.STARTING, now, Action.STOP)
         elif age < spec.warmup and not is_late:
             self._wait_for_check(now)
@@ -201,8 +202,7 @@ class Resource:
     def leave_to_rival(self, now: float) -> None:
         """Delay the start after a failed check, if an unheard master may take it away each time."""
         if (excess := self.failures - self.spec.attempts) > 0 and not self.spec.has_stop:
-            self.due = now + doubled(self.spec.interval, excess)
-            self._is_left = True
+            self.due, self._is_left = now + doubled(self.spec.interval, excess), True
 
     def _enter(self, phase: Phase, now: float, then: Action = Action.START) -> None:
         self._next, self.due, self.is_stable, self._is_suspect = then, -inf, False, False

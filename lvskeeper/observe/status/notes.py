@@ -47,8 +47,7 @@ def _why_backup(instance: InstanceView) -> str:
         if instance.group:
             return "despite the higher priority, until its whole sync group can take over"
     elif instance.cause == Cause.HIGHER_PRIORITY.value and not instance.preempt:
-        return (
-            "since a higher priority took over: nopreempt works only on the director that "
-            "returns, with `state BACKUP`"
-        )
+        text = "since a higher priority took over: nopreempt works only on the director that "
+        # A master whose resource fails gives way in the same manner.
+        return "" if instance.resources else text + "returns, with `state BACKUP`"
     return ""

@@ -78,26 +78,37 @@ def test_a_service_that_never_works_is_restarted_five_minutes_after_its_warm_up(
 
 def test_one_lost_probe_stops_nothing_and_two_restart_the_service():
     run = Run()
-    run("+++")
-    assert run("-+--++") == "check@20 check@21 check@31 check@32 stop@32 start@32"
+    run("+" * 8)
+    assert run("-+--++") == "check@70 check@71 check@81 check@82 stop@82 start@82"
     assert run.state == ("starting", 0, False)
 
 
 @pytest.mark.parametrize(("seconds", "failures"), [(1, 0), (SERVICE.timeout, SERVICE.attempts)])
 def test_the_start_follows_a_failed_stop_and_a_hanging_one_moves_the_role(seconds, failures):
     run = Run()
-    run("+++--")
+    run("+" * 8 + "--")
     run.now += seconds
     run("-")
     assert (run.resource.action_as_master, run.resource.failures) == (Action.START, failures)
 
 
-def test_a_program_that_exits_after_its_first_check_fails_until_it_is_stable():
+@pytest.mark.parametrize("intervals", [0, 1, 5])
+def test_a_crash_loop_fails_until_the_program_has_worked_for_six_intervals(intervals):
     run = Run()
-    run("++" + "--+++" * 3)
+    run("++" + ("+" * intervals + "--+++") * 3)
     assert run.state == ("started", 3, False)
+    run("+" * 5)
+    assert run.state == ("started", 3, True)
     run("+")
     assert run.state == ("started", 0, True)
+
+
+def test_a_new_master_forgets_that_the_program_was_new():
+    run = Run()
+    run("++")
+    run.resource.want(run.now, started=False)
+    run.resource.want(run.now, started=True)
+    assert (run("-++"), run.state) == ("start@0.5 start@1.5 check@2", ("started", 0, False))
 
 
 def test_an_address_is_checked_once_an_interval_and_claimed_again_at_once():
