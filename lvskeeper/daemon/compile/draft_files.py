@@ -9,6 +9,7 @@ from lvskeeper.config.diagnostics.source import Files
 from lvskeeper.config.syntax.glob_braces import expand_braces
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.kernel.system.config_files import LocalFiles
+from lvskeeper.kernel.system.weak_place import own_weakness
 
 
 @final
@@ -20,7 +21,6 @@ class DraftFiles:
         self._target: Final = target.resolve()
         self.is_read = False
         self.protection: Final = files.protection
-        self.weakness: Final = files.weakness
         self.script_text: Final = files.script_text
 
     def elsewhere(self) -> "DraftFiles":
@@ -53,6 +53,13 @@ class DraftFiles:
         if not self._target.exists() and any(map(self._target.match, patterns)):
             return sorted([*found, str(self._target)])
         return found
+
+    def weakness(self, path: str) -> tuple[str, str]:
+        """Return how another user can change *path*, and a hint; raise ``OSError``."""
+        if self._source(path) != self._draft:
+            return self._files.weakness(path)
+        why, hint = self._files.weakness(str(self._target.parent))
+        return (why, hint) if why else own_weakness(self._draft, trusted=os.geteuid())
 
     def exposed(self, path: str) -> bool:
         """Return whether other users can read or write *path*."""

@@ -4,7 +4,7 @@ import os
 import pwd
 import stat
 from collections import deque
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from shlex import quote
 from typing import Final, NamedTuple, final
 
@@ -60,6 +60,11 @@ def find_weakness(path: str, *, trusted: int = 0) -> Weakness:
             here, parts = "/", parts[1:]
         left.extendleft(reversed(parts))
     return Weakness()
+
+
+def own_weakness(path: str, *, trusted: int = 0) -> Weakness:
+    """Like :func:`find_weakness`, but without the folders on the way."""
+    return _weakness(path, Path(path).stat(), trusted)
 
 
 def _weakness(component: str, found: os.stat_result, trusted: int) -> Weakness:

@@ -32,6 +32,15 @@ def test_relative_includes_and_errors_belong_to_the_target(files, capsys):
     assert f"{target}:2:1: error" in capsys.readouterr().out
 
 
+@pytest.mark.parametrize(("old", "new", "is_weak"), [(0o666, 0o640, False), (0o640, 0o666, True)])
+def test_only_the_mode_of_the_draft_counts(files, capsys, old, new, is_weak):
+    target, draft = files
+    target.chmod(old)
+    draft.chmod(new)
+    main(["check", "--as", str(target), str(draft)])
+    assert ("LK0353" in capsys.readouterr().out) is is_weak
+
+
 @pytest.mark.parametrize(
     ("name", "ports"), [("a.conf", [81]), ("b.conf", [80, 81]), ("b.txt", [80])]
 )
