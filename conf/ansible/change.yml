@@ -6,7 +6,7 @@
     - ansible.builtin.import_tasks: tasks/roles.yml
 
 - name: Change the file, on the backup first
-  hosts: backup,master
+  hosts: lvskeeper_backup,lvskeeper_master
   serial: 1
   tasks:
     - ansible.builtin.import_tasks: tasks/file.yml

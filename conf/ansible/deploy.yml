@@ -31,7 +31,7 @@
           ansible.builtin.file: {path: "{{ release_file }}", state: absent}
 
         - name: Drain
-          ansible.builtin.command: lvskeeper drain {{ server }} --reason deploy --wait --limit 10m -o json
+          ansible.builtin.command: lvskeeper drain {{ server }} --reason deploy --wait {{ drain_options }} -o json
           delegate_to: "{{ director }}"
           register: order
           changed_when: order.rc == 0 and (order.stdout | from_json).changed

@@ -19,6 +19,7 @@ all:
         web2: {ansible_host: 192.0.2.22}
       vars:
         service_address: "{{ ansible_host }}" # the IP address to which the directors send clients
-        release: "1"
+        release: "1" # change it to deploy
+        drain_options: --limit 20m # a client that has vanished counts for 15 minutes
         release_file: /var/lib/deployed-release
         deploy_command: systemctl restart nginx

@@ -9,7 +9,7 @@
     - ansible.builtin.import_tasks: tasks/package.yml
 
 - name: Upgrade or reboot, the backup first
-  hosts: backup,master
+  hosts: lvskeeper_backup,lvskeeper_master
   serial: 1
   tasks:
     - name: Find out what is due

@@ -169,7 +169,7 @@ def test_four_jobs_lose_no_request_and_fire_no_alert(release_package, release, t
             assert all("+next" in machine.run("lvskeeper --version") for machine in machines)
             assert are_open()
             stack.close()
-            ansible.edit("deploy.yml", "--limit 10m", "--limit 30s")
+            ansible.edit("inventory.yml", "--limit 20m", "--limit 30s")
             ansible.apply("deploy.yml")
             fail_and_roll_back(ansible, two)
         assert set(results) == set(SERVERS.values())

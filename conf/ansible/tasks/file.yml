@@ -2,6 +2,7 @@
   ansible.builtin.template:
     src: lvskeeper.conf.j2
     dest: /etc/lvskeeper/lvskeeper.conf
+    owner: root
     group: lvskeeper
     mode: "0640"
     backup: true

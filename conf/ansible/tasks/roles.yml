@@ -7,7 +7,7 @@
   changed_when: false
   failed_when: role.rc not in [0, 1]
 
-- name: Join the group backup or master
+- name: Join the group of that role
   ansible.builtin.group_by:
-    key: "{{ 'backup' if role.rc else 'master' }}"
+    key: "{{ 'lvskeeper_backup' if role.rc else 'lvskeeper_master' }}"
   changed_when: false
