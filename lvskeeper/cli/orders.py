@@ -5,7 +5,7 @@ import contextlib
 import re
 import sys
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import inf
@@ -135,6 +135,17 @@ def add_if_needed(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
 
 
+@contextlib.contextmanager
+def reporting_failure(args: argparse.Namespace, **fields: object) -> Iterator[None]:
+    """With ``-o json``, print that nothing has changed if the order in the block fails."""
+    try:
+        yield
+    except OperatorError:
+        if args.output != "text":
+            print_json({"changed": False, **fields})
+        raise
+
+
 def carry_out(
     args: argparse.Namespace, action: str, servers: Sequence[str] = ("",), **fields: object
 ) -> int:
@@ -150,14 +161,10 @@ def carry_out(
     if lifts and args.if_needed:
         request["if_needed"] = True
     before = client.get("/overrides", OverridesView).orders if lifts or text else ()
-    try:
+    with reporting_failure(args, orders=[], lifted=[]):
         if lifts and waits:
             _wait_for_health(client, _post(client, request | {"dry_run": True}, servers), until)
         answer = _post(client, request, servers)
-    except OperatorError:
-        if not text:
-            print_json({"changed": False, "orders": [], "lifted": []})
-        raise
     given, lifted = [*answer.orders], _lifted(client, before) if lifts else []
     if text:
         lines = [*(describe(order) + _replaced(order, before) for order in given), *lifted]
@@ -398,12 +405,12 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], limit: float, *, 
             shown[name] = state
         if not unknown:
             until = time.monotonic() + RESTART_TIMEOUT
-        if not draining and (not unknown or time.monotonic() > until):
+        if not draining and (not unknown or time.monotonic() > min(until, limit)):
             break
         _pause(limit)
     if unknown:
         names = ", ".join(unknown)
-        message = f"drained here, but {names} has not reported the order for {RESTART_TIMEOUT:g} s"
+        message = f"drained here, but {names} has not reported the order in time"
         hint = "If it is down, it has no connections. See `lvskeeper status --cluster`."
         raise OperatorError(message, status=ExitStatus.TIMED_OUT, hint=hint)
     return ExitStatus.OK

@@ -56,9 +56,9 @@ def run(args: argparse.Namespace) -> int:
 def send(args: argparse.Namespace, **fields: object) -> int:
     """Send the order, and print where it holds; return the exit status."""
     client = Client(args.run_dir)
-    result = client.post(
-        "/denials", {"networks": args.networks, "reason": args.reason, **fields}, DenyResult
-    )
+    request = {"networks": args.networks, "reason": args.reason, **fields}
+    with orders.reporting_failure(args):
+        result = client.post("/denials", request, DenyResult)
     if args.output == "json":
         print_json(result)
     else:

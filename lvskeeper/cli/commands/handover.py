@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from lvskeeper.cli.client import Client
-from lvskeeper.cli.orders import add_daemon, add_if_needed, add_reason, duration
+from lvskeeper.cli.orders import add_daemon, add_if_needed, add_reason, duration, reporting_failure
 from lvskeeper.cli.output import print_json
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.status.text_table import in_words
@@ -67,7 +67,8 @@ def run(args: argparse.Namespace) -> int:
         request |= {"instances": args.instances, "force": args.force}
     if args.if_needed:
         request["if_needed"] = True
-    now = client.post("/handover", request, HandoverProgressView)
+    with reporting_failure(args, ready=False):
+        now = client.post("/handover", request, HandoverProgressView)
     changed = _orders(now) != _orders(before)
     if now.instances:
         return _of_pair(args, client, now, changed=changed)

@@ -1,5 +1,6 @@
 """Orders of an operator on a pair: two real daemons, each with an IPVS table in memory."""
 
+import json
 import os
 import subprocess
 
@@ -194,3 +195,20 @@ def test_both_serve_when_their_token_is_gone(pair):
         (director.block.parent / "token").unlink()
         director.daemon.start()
         assert director.weights() == BOTH
+
+
+def test_a_finished_drain_names_the_peer_that_does_not_answer(pair):
+    one, two = pair
+    start(one, two)
+    two.shut_down()
+    end_connections(one)
+    done = one.command("drain", SECOND, "--wait", "--limit", "6")
+    assert done.returncode == ExitStatus.TIMED_OUT
+    assert "drained here, but lb2 has not reported the order" in done.stderr
+
+
+@pytest.mark.parametrize("line", ["undrain 192.0.2.21", "undeny 203.0.113.7", "handover --cancel"])
+def test_a_refused_order_says_in_json_that_nothing_has_changed(pair, line):
+    pair[0].daemon.start()
+    done = pair[0].command(*line.split(), "-o", "json")
+    assert (done.returncode, json.loads(done.stdout)["changed"]) == (ExitStatus.NOT_FOUND, False)

@@ -20,6 +20,7 @@ from lvskeeper.cli.client import Client
 from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.core.sync.peer import SETTLING_TIME
 from lvskeeper.core.sync.transfer.resends import MIN_REFRESH_INTERVAL
+from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.copy_events import DeletedCopies
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST
@@ -125,6 +126,7 @@ def test_a_handover_copies_the_connections_that_are_too_young(site: SyncedPair) 
 
 def test_a_handover_keeps_a_handshake_whose_last_packet_is_on_its_way(site: SyncedPair) -> None:
     client = site.pair.lab.client
+    wait_until(lambda: is_ready(site), "both directors keep connections")
     client.run(["nft", ONLY_SYN])
     try:
         waiting = [connect_in(client, vip, 80, TIMEOUT) for vip in (VIP4, VIP6)]
@@ -138,6 +140,27 @@ def test_a_handover_keeps_a_handshake_whose_last_packet_is_on_its_way(site: Sync
         with connection:
             assert connection.recv(1 << 16).startswith(b"HTTP/1.1 200")
     wait_until(lambda: is_ready(site), "both directors keep connections")
+
+
+@pytest.mark.long
+def test_a_drain_ignores_a_closed_connection_that_has_moved_away_and_back(site: SyncedPair) -> None:
+    def order(line):
+        words = line.split()
+        return command(*words, "--vs", f"{VIP4}:80", "--run-dir", site.pair.daemons[first].run_dir)
+
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    first, ports = site.active, ("--orig-port-src", "2200")
+    client = connect_from(site, 2200, 80)
+    wait_until(lambda: replies(site, 3 - first, *ports), "the peer has the copy")
+    ((server, *_),) = replies(site, first, *ports)
+    hand_over(site)
+    wait_until(lambda: is_ready(site), "both directors keep connections")
+    hand_over(site)
+    assert order(f"drain {server} --wait --limit 4").status == ExitStatus.TIMED_OUT
+    ask_once(client)
+    assert order(f"drain {server} --wait --limit 10").status == ExitStatus.OK
+    assert re.search(r"(ESTABLISHED|FIN_WAIT) +\S+:2200 ", site.run(first, "ipvsadm", "-Lnc"))
+    assert order(f"undrain {server}").status == ExitStatus.OK
 
 
 def has_hold(site: SyncedPair, number: int) -> bool:

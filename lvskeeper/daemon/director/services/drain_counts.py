@@ -24,7 +24,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.proc import unclosed_entries
 from lvskeeper.kernel.netlink.channel import NetlinkError
 from lvskeeper.kernel.netlink.rtnetlink import machine_addresses
-from lvskeeper.kernel.system.sysctls import RESCHEDULES, Requirement, read_number
+from lvskeeper.kernel.system.sysctls import COPIES, RESCHEDULES, Requirement, read_number
 from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
 from lvskeeper.units import Address
 
@@ -119,6 +119,8 @@ class DrainCounts:
             self._listed.pop(subject, None)
         unclosed = min(entries, self._listed.get(subject, entries))
         tracked = self._tracked.get(subject) if self._tracked is not None else 0
+        if self._tracked and tracked is not None and _is_tracked(virtual, server):
+            unclosed = min(unclosed, tracked)  # IPVS misses the end of a connection that has moved
         # Take the maximum, not the sum: conntrack also has most of the connections of IPVS.
         connections, is_complete = max(unclosed, tracked or 0), tracked is not None
         left = Left(connections, sums["templates"], is_complete, entries - unclosed)
@@ -129,6 +131,10 @@ class DrainCounts:
 
 def _one_way(virtual: VirtualServerSpec) -> set[DestKey]:
     return {server_key(real) for real in virtual.real_servers if real.forward not in TRANSLATING}
+
+
+def _is_tracked(virtual: VirtualServerSpec, server: DestKey) -> bool:
+    return bool(read_number(COPIES.name)) and server not in _one_way(virtual)
 
 
 def _may_set_reuse(spec: DirectorSpec) -> bool:
