@@ -421,7 +421,7 @@ def test_nothing_on_a_backup_changes_the_masters_connections(pair: Pair, fault: 
 def test_conntrackd_does_not_run_ahead_of_adverts(pair: Pair) -> None:
     async def work() -> None:
         async with both(pair) as sides:
-            assert os.sched_getscheduler(sides["a"].process()) == os.SCHED_OTHER
+            assert os.sched_getscheduler(sides["a"].process()) == os.SCHED_BATCH
 
     run(work())
 
