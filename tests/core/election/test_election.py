@@ -15,6 +15,7 @@ from support.vrrp.elector import (
 )
 from support.vrrp.machine_shorthand import KEY, LOW, OWN_IP
 
+from lvskeeper.core.election.peers import Doubt
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.router import Apply
 from lvskeeper.core.vrrp.order import Condition
@@ -69,6 +70,12 @@ def test_a_reload_keeps_an_order_and_sends_no_news():
     lb.election.follow(lb.router, {})
     assert lb.election.is_handed_over(KEY)
     assert not lb.sent(Answer)
+
+
+def test_a_reload_during_the_question_of_a_handover_keeps_the_own_condition():
+    lb = elected()
+    lb.election.follow(lb.router, {})
+    assert lb.election.doubt(KEY, lb.now, lb.now) == Doubt(KEY)
 
 
 def test_a_cancel_ends_an_order():
