@@ -32,6 +32,7 @@ from support.pair.sync_pair import (
 )
 
 from lvskeeper.core.sync.transfer.conntrackd import TCP_STATES
+from lvskeeper.kernel.conntrack.conntrackd import lower_priority
 
 MODES: Final = {
     "ftfw": "Mode FTFW { ResendQueueSize 131072 }",
@@ -107,6 +108,7 @@ class Rig:
 
     def start(self, side: str) -> None:
         self.pair.start(side, config(self.mode, side, self.pair.folder))
+        lower_priority(self.pair.daemons[side].pid)
 
     async def query(self, side: str, option: str) -> float:
         """Ask, off the loop, and return the seconds that it took."""
