@@ -103,6 +103,11 @@ def test_a_crash_loop_fails_until_the_program_has_worked_for_six_intervals(inter
     assert run.state == ("started", 0, True)
 
 
+def test_the_first_start_of_a_new_daemon_is_no_crash_loop():
+    run = Run(is_known=False)
+    assert (run("--++"), run.state) == ("check@0 start@0 start@1 check@1.5", ("started", 0, False))
+
+
 def test_a_new_master_forgets_that_the_program_was_new():
     run = Run()
     run("++")
