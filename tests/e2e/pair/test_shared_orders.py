@@ -31,6 +31,16 @@ def pair(tmp_path, monkeypatch):
 def start(*directors):
     for director in directors:
         director.daemon.start()
+    wait_until_joined(*directors)
+
+
+def start_with_roles(master, backup):
+    master.start(master=True)
+    backup.start(master=False)
+    wait_until_joined(master, backup)
+
+
+def wait_until_joined(*directors):
     for director in directors:
         wait_until(lambda each=director: each.snapshot().cluster)  # the socket opens earlier
         wait_until(lambda each=director: len(each.snapshot().cluster.nodes) == len(directors))
@@ -65,9 +75,9 @@ def end_connections(director):
     kernel.active[DestKey(parse_address(SECOND), 80)] = kernel.idle = 0
 
 
-def test_a_drain_waits_for_the_connections_of_both(pair):
+def test_a_drain_on_the_backup_waits_for_the_connections_of_the_master(pair):
     one, two = pair
-    start(one, two)
+    start_with_roles(two, one)
     end_connections(one)
     command = one.command_line("drain", SECOND, "--wait")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as waiting:
@@ -81,7 +91,7 @@ def test_a_drain_waits_for_the_connections_of_both(pair):
 
 def test_a_drain_does_not_take_an_older_order_of_the_peer_for_its_own(pair):
     one, two = pair
-    start(one, two)
+    start_with_roles(one, two)
     end_connections(one)
     assert one.command("weight", SECOND, "5").returncode == 0
     rule = "type filter hook input priority 0; tcp dport 7443 reject with tcp reset;"
@@ -199,7 +209,7 @@ def test_both_serve_when_their_token_is_gone(pair):
 
 def test_a_finished_drain_names_the_peer_that_does_not_answer(pair):
     one, two = pair
-    start(one, two)
+    start_with_roles(one, two)
     two.shut_down()
     end_connections(one)
     done = one.command("drain", SECOND, "--wait", "--limit", "6")
