@@ -137,12 +137,13 @@ def add_if_needed(parser: argparse.ArgumentParser) -> None:
 
 @contextlib.contextmanager
 def reporting_failure(args: argparse.Namespace, **fields: object) -> Iterator[None]:
-    """With ``-o json``, print that nothing has changed if the order in the block fails."""
+    """With ``-o json``, print whether a failed order in the block may have changed anything."""
     try:
         yield
-    except OperatorError:
+    except OperatorError as error:
         if args.output != "text":
-            print_json({"changed": False, **fields})
+            is_unknown = error.status in {ExitStatus.TIMED_OUT, ExitStatus.INTERNAL}
+            print_json({"changed": None if is_unknown else False, **fields})
         raise
 
 
@@ -161,9 +162,10 @@ def carry_out(
     if lifts and args.if_needed:
         request["if_needed"] = True
     before = client.get("/overrides", OverridesView).orders if lifts or text else ()
-    with reporting_failure(args, orders=[], lifted=[]):
-        if lifts and waits:
+    if lifts and waits:
+        with reporting_failure(args, changed=False, orders=[], lifted=[]):
             _wait_for_health(client, _post(client, request | {"dry_run": True}, servers), until)
+    with reporting_failure(args, orders=[], lifted=[]):
         answer = _post(client, request, servers)
     given, lifted = [*answer.orders], _lifted(client, before) if lifts else []
     if text:

@@ -1,5 +1,6 @@
 """The commands that change a daemon, against a whole one: only the IPVS table is in memory."""
 
+import argparse
 import asyncio
 import contextlib
 import json
@@ -405,3 +406,12 @@ async def test_a_handover_keeps_the_addresses_away_until_it_is_cancelled(
     assert vip not in run("ip address show dev lo")
     assert (await command("handover", "--cancel"))[0] == ExitStatus.OK
     await asyncio.to_thread(wait_until, lambda: vip in run("ip address show dev lo"))
+
+
+@pytest.mark.parametrize(
+    ("status", "changed"), [(ExitStatus.REFUSED, False), (ExitStatus.TIMED_OUT, None)]
+)
+async def test_an_order_without_an_answer_may_have_changed_something(capsys, status, changed):
+    with pytest.raises(OperatorError), orders.reporting_failure(argparse.Namespace(output="json")):
+        raise OperatorError("it has failed", status=status)
+    assert json.loads(capsys.readouterr().out) == {"changed": changed}
