@@ -1,4 +1,7 @@
-"""conf/ansible with the real Ansible, over SSH, while clients come and Prometheus scrapes."""
+"""conf/ansible with the real Ansible, over SSH, while clients come and Prometheus scrapes.
+
+The tests share one pair, because its installation takes minutes in emulation.
+"""
 
 import contextlib
 import json
@@ -8,12 +11,19 @@ import shutil
 import subprocess
 import sys
 import time
+from dataclasses import dataclass
 
 import pytest
 from support.package.debian_builds import upgraded
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS, DebianVm
-from support.package.installed_director import FILE, installed_director, set_up_machine, who
+from support.package.installed_director import (
+    FILE,
+    InstalledDirector,
+    installed_director,
+    set_up_machine,
+    who,
+)
 from support.package.vm_pair import SERVICE, is_master, site, visitors
 from support.pair.joined_pair import SERVERS
 from support.paths import ROOT
@@ -38,6 +48,8 @@ nft delete table ip down
 """
 DOWNTIMES = {"web1": 135, "web2": 3}
 """Seconds. A server that is down without an order fires its alert after 120."""
+CALM_VISITS = 0.25
+"""Seconds between requests while no role moves. More leave Ansible no processor in emulation."""
 PROMETHEUS = f"""
 global: {{scrape_interval: 15s, evaluation_interval: 5s}}
 rule_files: [{ROOT}/packaging/monitoring/lvskeeper.rules.yml]
@@ -108,72 +120,106 @@ class Controller:
         return [found["metric"] for found in json.loads(answer)["data"]["result"]]
 
 
-def change_the_file(ansible, machines):
-    backup, master = sorted(machines, key=is_master)
-    before = master.run(f"cat {FILE}")
-    for name, right, wrong, why in (
-        ("tasks/file.yml", "group: lvskeeper", "group: root", "may not read the new file"),
-        ("lvskeeper.conf.j2", "200-499", "299", "has its old file again"),
-    ):
-        ansible.edit(name, right, wrong)
-        ansible.edit("lvskeeper.conf.j2", "# Ansible", "#  Ansible")
-        assert why in ansible.run("change.yml", status=2)[0]
-        ansible.edit(name, wrong, right)
-        ansible.edit("lvskeeper.conf.j2", "#  Ansible", "# Ansible")
-        assert backup.run(f"cat {FILE}") == master.run(f"cat {FILE}") == before
-    assert "reload" not in master.run("journalctl -u lvskeeper -o cat")
-    ansible.edit("lvskeeper.conf.j2", "lb_algo wlc", "lb_algo wrr")
-    ansible.apply("change.yml")
-    assert all(" wrr" in machine.run("cat /proc/net/ip_vs") for machine in machines)
+@dataclass
+class Pair:
+    network: InstalledDirector
+    machines: tuple[DebianVm, DebianVm]
+    ansible: Controller
+
+    @contextlib.contextmanager
+    def serving(self, **pace):
+        """No request may fail meanwhile, and no alert may have fired."""
+        with visitors(self.network, **pace) as results:
+            yield
+        sys.stdout.write(f"{len(results)} requests\n")
+        assert set(results) == set(SERVERS.values())
+        assert len(self.ansible.ask("lvskeeper_info")) == 2
+        assert self.ansible.ask('max_over_time(ALERTS{alertstate="firing"}[1h])') == []
+
+    @contextlib.contextmanager
+    def keeping_connections(self):
+        with contextlib.ExitStack() as stack:
+            connections = [stack.enter_context(self.network.connect(SERVICE)) for _ in range(50)]
+            servers = [who(connection)["server"] for connection in connections]
+            yield
+            assert [who(connection)["server"] for connection in connections] == servers
 
 
-def fail_and_roll_back(ansible, machine):
-    failing = "deploy.yml --limit web2 -e release=2 -e deploy_command=/bin/false"
-    machine.run("lvskeeper weight 192.0.2.22 5")
-    assert ansible.run(failing, status=2)[0].count("TASK [Drain]") == 0
-    machine.run("lvskeeper undrain 192.0.2.22")
-    assert "TASK [Deploy]" in ansible.run(failing, status=2)[0]
-    assert ansible.run("deploy.yml")[1] == 1
-    assert "192.0.2.22" not in machine.run("lvskeeper status overrides")
-
-
-def test_four_jobs_lose_no_request_and_fire_no_alert(release_package, release, tmp_path):
+@pytest.fixture(scope="module")
+def pair(release_package, release, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("pair")
     disk = disk_with(release_package, release, PREPARATION)
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
         set_up_machine(two, site(2))
-        machines = network.vm, two
-        ansible = Controller(network, machines, tmp_path / "a")
+        ansible = Controller(network, (network.vm, two), folder / "a")
         shutil.copy(release_package, ansible.folder / "lvskeeper.deb")
         ansible.apply("install.yml")
-        modes = two.run(f"stat -c '%U:%G %a' {FILE} /etc/lvskeeper/cluster/*")
-        assert modes.splitlines() == ["root:lvskeeper 640"] * 6
-        (file := tmp_path / "prometheus.yml").write_text(PROMETHEUS)
-        options = f"--config.file={file}", f"--storage.tsdb.path={tmp_path / 'data'}"
+        (file := folder / "prometheus.yml").write_text(PROMETHEUS)
+        options = f"--config.file={file}", f"--storage.tsdb.path={folder / 'data'}"
         network.client.popen(["prometheus", *options], stderr=subprocess.DEVNULL)
+        yield Pair(network, (network.vm, two), ansible)
 
-        with visitors(network) as results, contextlib.ExitStack() as stack:
-            connections = [stack.enter_context(network.connect(SERVICE)) for _ in range(50)]
-            servers = [who(connection)["server"] for connection in connections]
 
-            def are_open():
-                return [who(connection)["server"] for connection in connections] == servers
+def test_only_the_service_may_read_the_file_and_the_secrets(pair):
+    for machine in pair.machines:
+        modes = machine.run(f"stat -c '%U:%G %a' {FILE} /etc/lvskeeper/cluster/*")
+        assert modes.splitlines() == ["root:lvskeeper 640"] * 6
 
-            change_the_file(ansible, machines)
-            assert are_open()
-            ansible.run("upgrade.yml -e reboot=true")
-            for machine in machines:
-                machine.wait_for_boot()
-            assert are_open()
-            shutil.copy(upgraded(release_package, tmp_path), ansible.folder / "lvskeeper.deb")
-            ansible.apply("upgrade.yml")
-            assert all("+next" in machine.run("lvskeeper --version") for machine in machines)
-            assert are_open()
-            stack.close()
-            ansible.edit("inventory.yml", "--limit 20m", "--limit 30s")
-            ansible.apply("deploy.yml")
-            fail_and_roll_back(ansible, two)
-        assert set(results) == set(SERVERS.values())
-        sys.stdout.write(f"{len(results)} requests\n")
-        assert len(ansible.ask("lvskeeper_info")) == 2
-        assert ansible.ask("max_over_time(lvskeeper_real_server_order_age_seconds[1h])")
-        assert ansible.ask('max_over_time(ALERTS{alertstate="firing"}[1h])') == []
+
+@pytest.mark.parametrize(
+    ("name", "right", "wrong", "why"),
+    [
+        ("tasks/file.yml", "group: lvskeeper", "group: root", "may not read the new file"),
+        ("lvskeeper.conf.j2", "200-499", "299", "has its old file again"),
+    ],
+    ids=["unreadable", "breaks_a_service"],
+)
+def test_a_bad_file_never_reaches_the_master(pair, name, right, wrong, why):
+    ansible = pair.ansible
+    backup, master = sorted(pair.machines, key=is_master)
+    before = master.run(f"cat {FILE}")
+    with pair.serving(interval=CALM_VISITS), pair.keeping_connections():
+        ansible.edit(name, right, wrong)
+        ansible.edit("lvskeeper.conf.j2", "# Ansible", "#  Ansible")
+        output, _ = ansible.run("change.yml", status=2)
+        ansible.edit(name, wrong, right)
+        ansible.edit("lvskeeper.conf.j2", "#  Ansible", "# Ansible")
+    assert why in output
+    assert backup.run(f"cat {FILE}") == master.run(f"cat {FILE}") == before
+    assert "reload" not in master.run("journalctl -u lvskeeper -o cat")
+
+
+def test_a_good_file_reaches_both_kernels(pair):
+    pair.ansible.edit("lvskeeper.conf.j2", "lb_algo wlc", "lb_algo wrr")
+    with pair.serving(interval=CALM_VISITS), pair.keeping_connections():
+        pair.ansible.apply("change.yml")
+    assert all(" wrr" in machine.run("cat /proc/net/ip_vs") for machine in pair.machines)
+
+
+def test_both_directors_reboot_in_turn(pair):
+    with pair.serving(), pair.keeping_connections():
+        pair.ansible.run("upgrade.yml -e reboot=true")
+        for machine in pair.machines:
+            machine.wait_for_boot()
+
+
+def test_both_directors_get_a_new_package_in_turn(pair, release_package, tmp_path):
+    shutil.copy(upgraded(release_package, tmp_path), pair.ansible.folder / "lvskeeper.deb")
+    with pair.serving(), pair.keeping_connections():
+        pair.ansible.apply("upgrade.yml")
+    assert all("+next" in machine.run("lvskeeper --version") for machine in pair.machines)
+
+
+def test_the_servers_are_deployed_and_a_failed_one_is_rolled_back(pair):
+    ansible, machine = pair.ansible, pair.machines[1]
+    ansible.edit("inventory.yml", "--limit 20m", "--limit 30s")
+    failing = "deploy.yml --limit web2 -e release=2 -e deploy_command=/bin/false"
+    with pair.serving(interval=CALM_VISITS):
+        ansible.apply("deploy.yml")
+        machine.run("lvskeeper weight 192.0.2.22 5")
+        assert ansible.run(failing, status=2)[0].count("TASK [Drain]") == 0
+        machine.run("lvskeeper undrain 192.0.2.22")
+        assert "TASK [Deploy]" in ansible.run(failing, status=2)[0]
+        assert ansible.run("deploy.yml")[1] == 1
+    assert "192.0.2.22" not in machine.run("lvskeeper status overrides")
+    assert ansible.ask("max_over_time(lvskeeper_real_server_order_age_seconds[1h])")

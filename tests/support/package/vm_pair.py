@@ -23,12 +23,12 @@ def is_master(machine):
 
 
 @contextlib.contextmanager
-def visitors(network):
+def visitors(network, interval=VISIT_INTERVAL):
     """Make one new connection after another; yield the list of their errors and successes."""
     done, results = threading.Event(), []
 
     def visit():
-        while not done.wait(VISIT_INTERVAL):
+        while not done.wait(interval):
             began = time.strftime("%T")
             try:
                 results.append(network.query(SERVICE)["server"])
