@@ -5,6 +5,7 @@ The tests share one pair, because its installation takes minutes in emulation.
 
 import contextlib
 import json
+import math
 import platform
 import re
 import shutil
@@ -27,6 +28,7 @@ from support.package.installed_director import (
 from support.package.vm_pair import SERVICE, is_master, site, visitors
 from support.pair.joined_pair import SERVERS
 from support.paths import ROOT
+from support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.root,
@@ -48,10 +50,11 @@ nft delete table ip down
 """
 DOWNTIMES = {"web1": 135, "web2": 3}
 """Seconds. A server that is down without an order fires its alert after 120."""
-CALM_VISITS = 0.25
-"""Seconds between requests while no role moves. More leave Ansible no processor in emulation."""
+VISITS, CALM_VISITS = 0.1, 0.5
+"""Seconds between requests, while roles move and while none does. An emulated master has no
+processor time for more, beside Ansible."""
 PROMETHEUS = f"""
-global: {{scrape_interval: 15s, evaluation_interval: 5s}}
+global: {{scrape_interval: 15s, scrape_timeout: 15s, evaluation_interval: 5s}}
 rule_files: [{ROOT}/packaging/monitoring/lvskeeper.rules.yml]
 scrape_configs:
   - {{job_name: lvskeeper, static_configs: [{{targets: ["192.0.2.2:9650", "192.0.2.3:9650"]}}]}}
@@ -125,16 +128,21 @@ class Pair:
     network: InstalledDirector
     machines: tuple[DebianVm, DebianVm]
     ansible: Controller
+    judged_until: float
+    """The time up to which an earlier test has judged the alerts."""
 
     @contextlib.contextmanager
-    def serving(self, **pace):
+    def serving(self, interval):
         """No request may fail meanwhile, and no alert may have fired."""
-        with visitors(self.network, **pace) as results:
+        with visitors(self.network, interval) as results:
             yield
-        sys.stdout.write(f"{len(results)} requests\n")
+        wait_until(lambda: len(self.ansible.ask("lvskeeper_info")) == 2, "no scrape", pause=1)
+        began, self.judged_until = self.judged_until, time.monotonic()
+        window = f"{math.ceil(self.judged_until - began) + 1}s"
+        alerts = self.ansible.ask(f'max_over_time(ALERTS{{alertstate="firing"}}[{window}])')
+        sys.stdout.write(f"{len(results)} requests; alerts: {alerts}\n")
         assert set(results) == set(SERVERS.values())
-        assert len(self.ansible.ask("lvskeeper_info")) == 2
-        assert self.ansible.ask('max_over_time(ALERTS{alertstate="firing"}[1h])') == []
+        assert alerts == []
 
     @contextlib.contextmanager
     def keeping_connections(self):
@@ -157,7 +165,7 @@ def pair(release_package, release, tmp_path_factory):
         (file := folder / "prometheus.yml").write_text(PROMETHEUS)
         options = f"--config.file={file}", f"--storage.tsdb.path={folder / 'data'}"
         network.client.popen(["prometheus", *options], stderr=subprocess.DEVNULL)
-        yield Pair(network, (network.vm, two), ansible)
+        yield Pair(network, (network.vm, two), ansible, time.monotonic())
 
 
 def test_only_the_service_may_read_the_file_and_the_secrets(pair):
@@ -178,7 +186,7 @@ def test_a_bad_file_never_reaches_the_master(pair, name, right, wrong, why):
     ansible = pair.ansible
     backup, master = sorted(pair.machines, key=is_master)
     before = master.run(f"cat {FILE}")
-    with pair.serving(interval=CALM_VISITS), pair.keeping_connections():
+    with pair.serving(CALM_VISITS), pair.keeping_connections():
         ansible.edit(name, right, wrong)
         ansible.edit("lvskeeper.conf.j2", "# Ansible", "#  Ansible")
         output, _ = ansible.run("change.yml", status=2)
@@ -191,13 +199,13 @@ def test_a_bad_file_never_reaches_the_master(pair, name, right, wrong, why):
 
 def test_a_good_file_reaches_both_kernels(pair):
     pair.ansible.edit("lvskeeper.conf.j2", "lb_algo wlc", "lb_algo wrr")
-    with pair.serving(interval=CALM_VISITS), pair.keeping_connections():
+    with pair.serving(CALM_VISITS), pair.keeping_connections():
         pair.ansible.apply("change.yml")
     assert all(" wrr" in machine.run("cat /proc/net/ip_vs") for machine in pair.machines)
 
 
 def test_both_directors_reboot_in_turn(pair):
-    with pair.serving(), pair.keeping_connections():
+    with pair.serving(VISITS), pair.keeping_connections():
         pair.ansible.run("upgrade.yml -e reboot=true")
         for machine in pair.machines:
             machine.wait_for_boot()
@@ -205,7 +213,7 @@ def test_both_directors_reboot_in_turn(pair):
 
 def test_both_directors_get_a_new_package_in_turn(pair, release_package, tmp_path):
     shutil.copy(upgraded(release_package, tmp_path), pair.ansible.folder / "lvskeeper.deb")
-    with pair.serving(), pair.keeping_connections():
+    with pair.serving(VISITS), pair.keeping_connections():
         pair.ansible.apply("upgrade.yml")
     assert all("+next" in machine.run("lvskeeper --version") for machine in pair.machines)
 
@@ -214,7 +222,7 @@ def test_the_servers_are_deployed_and_a_failed_one_is_rolled_back(pair):
     ansible, machine = pair.ansible, pair.machines[1]
     ansible.edit("inventory.yml", "--limit 20m", "--limit 30s")
     failing = "deploy.yml --limit web2 -e release=2 -e deploy_command=/bin/false"
-    with pair.serving(interval=CALM_VISITS):
+    with pair.serving(CALM_VISITS):
         ansible.apply("deploy.yml")
         machine.run("lvskeeper weight 192.0.2.22 5")
         assert ansible.run(failing, status=2)[0].count("TASK [Drain]") == 0
