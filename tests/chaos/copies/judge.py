@@ -4,6 +4,7 @@ import contextlib
 import re
 import socket
 import time
+from operator import or_
 from typing import NamedTuple
 
 from chaos.copies.clients import PORT
@@ -83,7 +84,7 @@ class Judge:
         """`yes` holds only while both directors have each connection."""
         yield from self._site.clients.failures
         now, directors = time.monotonic(), self._site.directors
-        lacking = [*self._uncopied(*map(self.table, directors))]
+        lacking = self._lacking()
         liars = [it for it in directors if lacking and getattr(sync_view(it), "keeps", None)]
         self._lied_since = {it: self._lied_since.get(it, now) for it in liars}
         for director, since in self._lied_since.items():
@@ -109,6 +110,14 @@ class Judge:
         tracked = sum(key[2] != self._direct for key in originals)
         if sender.own != tracked:
             yield f"OWN is {sender.own}, with {tracked} entries"
+
+    def _lacking(self):
+        """A file of /proc skips an entry if an earlier one expires meanwhile, so read it twice."""
+        first = [*map(self.table, self._site.directors)]
+        if not any(self._uncopied(*first)):
+            return []
+        second = map(self.table, self._site.directors)
+        return [*self._uncopied(*map(or_, first, second))]
 
     def _uncopied(self, one, other):
         for found in self._site.clients.open:
