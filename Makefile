@@ -7,7 +7,7 @@ PYTHON := .venv/bin/python
 KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
 AS_ROOT := $(SUDO) env $(KEPT)
 
-.PHONY: help quick test integration release demo lint bench bench-long kernels soak boots clean-systems lock package bundle ready-build ready-demo ready-quick ready-test ready-integration ready-servers ready-release clean
+.PHONY: help quick test integration release demo docs lint bench bench-long kernels soak boots clean-systems lock package bundle ready-build ready-demo ready-docs ready-quick ready-test ready-integration ready-servers ready-release clean
 
 list = awk -F ':.*$(1) ' '/^[a-z-]+:.* $(1) / { printf "make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
@@ -32,6 +32,9 @@ release: ready-release ### before a release: all that CI does not run; it goes o
 
 demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 to 4 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
+
+docs: ready-docs ## build the manual as a site with search, which needs no network: dist/site/index.html
+	@rm -rf dist/site && $(PYTHON) packaging/manual_site.py dist/site && echo dist/site/index.html
 
 lint: ready-quick ## ruff, mypy, import-linter
 	@packaging/lint.sh
@@ -69,6 +72,9 @@ ready-build:
 
 ready-demo:
 	@packaging/bootstrap.sh demo
+
+ready-docs:
+	@packaging/bootstrap.sh docs
 
 ready-quick:
 	@packaging/bootstrap.sh quick

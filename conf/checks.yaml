@@ -46,7 +46,7 @@ virtual_servers:
           misc_path: /usr/local/bin/load-of 198.51.100.12
           misc_timeout: 4 # the server is to get: a status of 2 + weight
           misc_dynamic: yes
-          user: nobody # the service needs script-users.conf: docs/take-over.md
+          user: nobody # the service needs script-users.conf: docs/guides/own-service.md
         FILE_CHECK: # and no number but 0 may stand in a file
           track_file: drain
           weight: 0

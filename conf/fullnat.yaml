@@ -4,7 +4,7 @@
 
 global_defs:
   router_id: director-1
-  script_user: nobody # the service needs script-users.conf: docs/take-over.md
+  script_user: nobody # the service needs script-users.conf: docs/guides/own-service.md
 
 local_address_groups:
   lips:

@@ -12,7 +12,7 @@ UMASK: Final = 0o177
 
 @final
 class KeepalivedRules(Struct, frozen=True):
-    """Gives a script the environment that it has under keepalived; see docs/keepalived.md."""
+    """Gives a script the environment that it has under keepalived."""
 
     umask: int = UMASK
     supplementary_groups: bool = False

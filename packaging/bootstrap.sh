@@ -1,14 +1,14 @@
 #!/bin/bash
-# Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (demo), `make quick`
-# (quick), `make test` (test), `make integration` (integration), `make kernels` (servers) or
-# `make release` (release): missing Debian packages, a kernel for the VM, and the virtual
-# environment in .venv.
+# Makes a machine ready for `make package` (bootstrap.sh build), `make demo` (demo), `make docs`
+# (docs), `make quick` (quick), `make test` (test), `make integration` (integration), `make kernels`
+# (servers) or `make release` (release): missing Debian packages, a kernel for the VM, and the
+# virtual environment in .venv.
 # Quick where nothing is missing.
 # It changes nothing on the machine but packages. No service is started or left enabled, and no
 # kernel is installed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-purpose=${1:?build, demo, quick, test, integration, servers or release}
+purpose=${1:?build, demo, docs, quick, test, integration, servers or release}
 PATH=$PATH:/usr/sbin:/sbin
 
 say() { echo "bootstrap: $*"; }
@@ -20,7 +20,7 @@ as_root() {
 
 # The tests run in a VM on every machine, so that neither its kernel nor its load can change them.
 needs_vm() {
-    [ "$purpose" != build ] && [ "$purpose" != quick ] || return 1
+    case $purpose in build | docs | quick) return 1 ;; esac
     [ "$purpose" = demo ] && [ -z "${LVSKEEPER_KERNEL:-}" ] || return 0
     [ ! -e /proc/net/ip_vs ] && ! modprobe --quiet --dry-run ip_vs 2>/dev/null
 }
@@ -98,7 +98,7 @@ debian_packages() {
 other_system() {
     local tool missing=() tools=(git)
     [ "$purpose" = build ] && tools+=(clang)
-    [ "$purpose" = build ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
+    [ "$purpose" = build ] || [ "$purpose" = docs ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
     case $purpose in
         quick | test) tools+=(haproxy nginx openssl snmpd snmpget) ;;
         integration | servers | release) tools+=(haproxy nginx keepalived tshark vrrpd bird) ;;
@@ -111,7 +111,7 @@ other_system() {
     done
     local hint="install them with your package manager; on Debian 12 or newer it happens by itself"
     if [ "$purpose" = build ] && command -v dnf >/dev/null; then
-        hint="dnf --enablerepo=crb install git clang libbpf-devel rpm-build; docs/install.md has the name of crb on RHEL and Fedora"
+        hint="dnf --enablerepo=crb install git clang libbpf-devel rpm-build; docs/guides/install.md has the name of crb on RHEL and Fedora"
     fi
     [ "${#missing[@]}" = 0 ] || fail "not on this system: ${missing[*]}" "$hint"
 }

@@ -1,4 +1,4 @@
-"""docs/architecture.md: its files exist, and its diagram is the one of the program."""
+"""docs/design/architecture.md: its files exist, and its diagram is the one of the program."""
 
 import os
 import re
@@ -8,7 +8,7 @@ from support.paths import ROOT
 
 from lvskeeper.core.vrrp.machine.instance import TRANSITIONS
 
-PAGE = ROOT / "docs" / "architecture.md"
+PAGE = ROOT / "docs/design/architecture.md"
 PACKAGE = ROOT / "lvskeeper"
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from support.daemon.console_sessions import is_as_shown, steps_of
 from support.keepalived.take_over_commands import copy_files
+from support.manual import page, written_pages
 from support.paths import ROOT
 
 from lvskeeper.cli.main import COMMANDS, build_parser, main
@@ -18,22 +19,22 @@ from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.health import RealServerDown
 from lvskeeper.observe.logs.keepalived_log import lines_of
+from lvskeeper.observe.status.problem_kinds import ProblemKind
 
-DOCS = ROOT / "docs"
-GUIDES = (
-    "install.md", "pair.md", "forwarding.md", "protection.md", "operate.md", "commands.md",
-    "take-over.md", "monitoring.md", "client-address.md", "redispatch.md", "cluster.md",
-    "pair-limits.md", "resources.md", "vip-checks.md",
-)  # fmt: skip
-TEXTS = {name: (DOCS / name).read_text() for name in GUIDES}
+TEXTS = {
+    name: text
+    for name, text in written_pages().items()
+    if name not in {"design/architecture", "reference/keepalived", "reference/control-socket"}
+}
 NO_KEYWORDS = {
     "arp_announce", "arp_ignore", "rp_filter", "nf_conntrack_max", "rule_files", "job_name",
-    "be_liberal", "ignore_invalid_rst",
+    "be_liberal", "ignore_invalid_rst", "close_wait", "max_retrans", "ip_vs_ftp",
+    "nf_conntrack_events", "nf_conntrack_tcp_timeout_time_wait", "drain_options", "scrape_interval",
     "extern_learn", "timeout_max_retrans", "timeout_unacknowledged",
     "proxy_protocol_networks", "real_ip_header", "set_real_ip_from",
     "postscreen_upstream_proxy_protocol", "smtpd_upstream_proxy_protocol",
 }  # fmt: skip
-"""Settings of the kernel and of real servers."""
+"""Settings of the kernel and of other programs."""
 ALL = "\n".join(TEXTS.values())
 BLOCKS = [
     block
@@ -92,7 +93,7 @@ def test_the_files_of_a_take_over_come_with_their_folders(
 
 
 def options_of_the_table() -> list[str]:
-    rows = re.findall(r"^\| (`-.*?) \|", TEXTS["take-over.md"], re.MULTILINE)
+    rows = re.findall(r"^\| (`-.*?) \|", TEXTS["reference/drop-in"], re.MULTILINE)
     return sorted(set(re.findall(r"`(--?[\w-]+)`", " ".join(rows))))
 
 
@@ -114,21 +115,16 @@ def test_the_options_of_keepalived_are_taken(option: str) -> None:
 
 def test_the_events_and_keywords_that_they_name_exist() -> None:
     events = {kind.NAME for kind in catalogue()}
-    keywords = (DOCS / "configuration.md").read_text() + (DOCS / "metrics.md").read_text()
+    keywords = page("reference/configuration") + page("reference/metrics")
     named = set(re.findall(r"`([a-z]+_[a-z_]+)[` ]", ALL))
     assert {"vip_lost", "vrrp_no_swap", "repeats_suppressed"} <= named
-    for name in (
-        named
-        - events
-        - NO_KEYWORDS
-        - set(toa.DirectorPrograms.COUNTERS)
-        - set(fast_path.FastPathPrograms.COUNTERS)
-    ):
-        assert re.search(rf"\b{name}\b", keywords), name
+    counters = {*toa.DirectorPrograms.COUNTERS, *fast_path.FastPathPrograms.COUNTERS}
+    others = named - events - NO_KEYWORDS - counters - {kind.label for kind in ProblemKind}
+    assert [name for name in others if not re.search(rf"\b{name}\b", keywords)] == []
 
 
 def test_the_impacts_of_a_plan_match_the_program() -> None:
-    listed = re.search(r"has its impact: (.*?)\.\n", TEXTS["operate.md"], re.DOTALL)
+    listed = re.search(r"has its impact: (.*?)\.\n", TEXTS["guides/change"], re.DOTALL)
     assert listed is not None
     assert re.findall(r"`([a-z ]+)`", listed[1]) == [effect.value for effect in Effect]
 
@@ -137,7 +133,7 @@ def test_the_files_that_they_name_are_there() -> None:
     named = set(re.findall(r"[` ]((?:packaging|tests)/[^\s`]+)", ALL))
     assert "packaging/Containerfile" in named
     for target in named:
-        assert (DOCS.parent / target).exists(), target
+        assert (ROOT / target).exists(), target
 
 
 def test_the_quoted_line_matches_the_logged_line() -> None:
@@ -145,7 +141,7 @@ def test_the_quoted_line_matches_the_logged_line() -> None:
         "tcp 192.0.2.10:80", "10.0.0.1:80", "TCP_CHECK", 1, "connect", "refused", "1 ms"
     )
     written = [line.text for line in lines_of(event)]
-    assert any(f"`{text}`" in " ".join(TEXTS["take-over.md"].split()) for text in written)
+    assert any(f"`{text}`" in " ".join(TEXTS["guides/own-service"].split()) for text in written)
 
 
 def test_the_output_of_the_take_over_is_from_the_replayed_session() -> None:
@@ -153,7 +149,7 @@ def test_the_output_of_the_take_over_is_from_the_replayed_session() -> None:
         step.command: step.shown
         for step in steps_of((ROOT / "tests/e2e/manual/first_hour.md").read_text())
     }
-    steps = steps_of(TEXTS["take-over.md"])
+    steps = steps_of(TEXTS["start/keepalived"])
     assert steps
     for step in steps:
         assert is_as_shown(step.shown, list(session[step.command])), step.command

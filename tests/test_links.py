@@ -5,7 +5,7 @@ import re
 import pytest
 from support.paths import ROOT
 
-PAGES = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md")]
+PAGES = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
 
 
 def anchors(text: str) -> set[str]:
@@ -15,7 +15,7 @@ def anchors(text: str) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", one.lower()).replace(" ", "-") for one in headings}
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_links(page):
     text = re.sub(r"`[^`\n]*`", "", page.read_text())
     for target in re.findall(r"\]\(([^)\s]+)\)", text):
@@ -33,6 +33,6 @@ def test_the_pages_that_the_program_and_its_files_name_exist():
         *ROOT.glob("conf/**/*.*"),
         *ROOT.glob("packaging/*.sh"),
     ]
-    named = {name for file in files for name in re.findall(r"docs/[\w-]+\.md", file.read_text())}
-    assert "docs/install.md" in named
+    named = {name for file in files for name in re.findall(r"docs/[\w/-]+\.md", file.read_text())}
+    assert "docs/guides/install.md" in named
     assert [name for name in named if not (ROOT / name).exists()] == []

@@ -1,4 +1,4 @@
-# Your machines. The manual's page ansible.md explains the four playbooks.
+# Your machines. docs/guides/ansible.md explains the four playbooks.
 all:
   vars:
     ansible_become: true

@@ -17,8 +17,13 @@ from lvskeeper.daemon.snmp import reference as snmp_reference
 from lvskeeper.doctor.linux_versions import with_table
 from lvskeeper.observe.logs import events_reference
 from lvskeeper.observe.metrics import reference as metrics_reference
+from lvskeeper.observe.status.problem_reference import with_kinds
 
 ROOT: Final = Path(__file__).parents[2]
+
+
+def _read(name: str) -> str:
+    return (ROOT / name).read_text()
 
 
 def _root() -> Command:
@@ -26,14 +31,15 @@ def _root() -> Command:
 
 
 FILES: Final[dict[str, Callable[[], str]]] = {
-    "docs/configuration.md": keywords.render,
-    "docs/events.md": events_reference.render,
-    "docs/install.md": lambda: with_table((ROOT / "docs/install.md").read_text()),
-    "docs/metrics.md": lambda: metrics_reference.render() + snmp_reference.render(),
+    "docs/reference/configuration.md": keywords.render,
+    "docs/reference/events.md": events_reference.render,
+    "docs/reference/kernels.md": lambda: with_table(_read("docs/reference/kernels.md")),
+    "docs/troubleshooting.md": lambda: with_kinds(_read("docs/troubleshooting.md")),
+    "docs/reference/metrics.md": lambda: metrics_reference.render() + snmp_reference.render(),
     "docs/lvskeeper.schema.json": schema.render,
     "packaging/man/lvskeeper.8": lambda: manual.command_page(_root()),
     "packaging/toa/lvskeeper-toa.8": lambda: manual.toa_page(command_of(toa.build_parser())),
-    "packaging/man/lvskeeper.conf.5": manual.file_page,
+    "packaging/man/lvskeeper.conf.5": lambda: manual.file_page(_read("conf/first.conf")),
     "packaging/completion/lvskeeper.bash": lambda: completion.bash(_root()),
     "packaging/completion/_lvskeeper": lambda: completion.zsh(_root()),
     "packaging/completion/lvskeeper.fish": lambda: completion.fish(_root()),

@@ -28,7 +28,9 @@ _WITHOUT: Final = {
     SYN_COOKIES: (warning, "nftables will answer a SYN flood without XDP, with more CPU time"),
 }
 """What happens without the programs."""
-_KERNEL: Final = "it needs a kernel with BTF, also for modules; docs/install.md has the versions"
+_KERNEL: Final = (
+    "it needs a kernel with BTF, also for modules; docs/reference/kernels.md has the versions"
+)
 
 
 def programs(needs: Needs, service: Service | None = None) -> Iterator[Finding]:

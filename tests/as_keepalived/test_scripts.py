@@ -80,7 +80,7 @@ def compare(seed, size, kind):
     with ThreadPoolExecutor() as pool:
         runs = [pool.submit(findings, one, seed, size, kind) for one in (KEEPALIVED, LVSKEEPER)]
     theirs, own = (run.result() for run in runs)
-    manual = (ROOT / "docs/keepalived.md").read_text()
+    manual = (ROOT / "docs/reference/keepalived.md").read_text()
     for name, line in file.lines.items():
         expected, rows = with_differences(theirs[name], own[name], line.split()[0])
         assert theirs[name]["arguments"][0] == name

@@ -30,7 +30,7 @@ from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.topology import VIPS4
 from lvskeeper.observe.views.snapshot import ReloadView
 
-# Seconds, from docs/operate.md and the settings of pair.conf
+# Seconds, from docs/reference/service.md and the settings of pair.conf
 REPAIR = 1.0
 RESIGNATION = 1.0
 TAKE_OVER = 3.7

@@ -9,7 +9,9 @@ from pathlib import Path
 import pytest
 from support.paths import ROOT
 
+from lvskeeper.cli import toa
 from lvskeeper.cli.generate.arguments import command_of
+from lvskeeper.cli.generate.manual import EXAMPLES, TOA_EXAMPLES
 from lvskeeper.cli.generated import FILES
 from lvskeeper.cli.main import COMMANDS, build_parser
 from lvskeeper.config.diagnostics.codes import Code
@@ -69,6 +71,14 @@ def test_groff_has_nothing_to_say_of_a_page(name: str) -> None:
     )  # fmt: skip
     assert (done.returncode, done.stderr) == (0, "")
     assert "SEE ALSO" in done.stdout
+
+
+@pytest.mark.parametrize(
+    ("examples", "parser"), [(EXAMPLES, build_parser), (TOA_EXAMPLES, toa.build_parser)]
+)
+def test_the_examples_of_the_pages_are_valid_commands(examples, parser) -> None:
+    for line in (line for _, text in examples for line in text.splitlines()):
+        assert parser().parse_args(line.split()[1:])
 
 
 def in_bash(*words: str) -> list[str]:

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 from support.config.big_config import generate
 from support.config.memory_files import MemoryFiles
 from support.config.random_config import TableWriter, all_of
+from support.manual import configurations, written_pages
 from support.paths import ROOT
 
 from lvskeeper.cli.main import main
@@ -58,18 +59,11 @@ EXAMPLES = sorted(
     for path in (ROOT / folder).iterdir()
     if path.suffix in {".conf", ".yaml"}
 )
-PAGES = "".join(
-    (ROOT / page).read_text()
-    for page in (
-        "README.md",
-        "docs/pair.md",
-        "docs/vip-checks.md",
-        "docs/forwarding.md",
-        "docs/protection.md",
-        "docs/state-sync.md",
-    )
-)
-EXAMPLE_BLOCKS = re.findall(r"^```\n(\w[^\n]* \{\n.*?)^```", PAGES, re.DOTALL | re.MULTILINE)
+EXAMPLE_BLOCKS = [
+    text
+    for text in configurations("".join(written_pages("start", "guides", "concepts").values()))
+    if not text.startswith(("HTTP_GET", "cluster", "global_defs {\n    web_listen"))
+]
 
 
 @pytest.mark.parametrize("text", EXAMPLE_BLOCKS)

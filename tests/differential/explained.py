@@ -1,6 +1,6 @@
 """Answers that lvskeeper's checks judge differently from keepalived's on purpose.
 
-``docs/keepalived.md`` lists them, and the comparison expects them.
+``docs/reference/keepalived.md`` lists them, and the comparison expects them.
 """
 
 from typing import Final, NamedTuple, final

@@ -1,6 +1,6 @@
 """Random sequences of answers and silences give the same states and weights as in HAProxy.
 
-The answers avoid what docs/operate.md lists as different.
+The answers avoid what docs/guides/checks.md lists as different.
 """
 
 import asyncio

@@ -23,7 +23,7 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("micromamba") is None, reason="the bundle needs micromamba"),
 ]
 
-SECTION = (ROOT / "docs/install.md").read_text().partition("\n## The bundle\n")[2]
+SECTION = (ROOT / "docs/guides/install.md").read_text().partition("\n## The bundle\n")[2]
 SETUP = "\n".join(re.findall(r"(?m)^    ((?:ln -s /opt|lvskeeper setup  ).*)", SECTION))
 WAYS = {
     "192.0.2.100": ("192.0.2.10", "10.0.0.200", "10.0.0.11"),
@@ -79,7 +79,7 @@ def test_it_serves_under_its_units_and_apache_sees_the_client(release, tmp_path)
     with installed_director(disk, SITE) as network, place(tmp_path) as room:
         shared = network.vm.run("find /opt/lvskeeper/share -type f -printf '%f '").split()
         taken = {file.name for file in (ROOT / "packaging/monitoring").iterdir()}
-        assert {*shared} >= {*taken, "monitoring.md", "deploy.yml"}
+        assert {*shared} >= {*taken, "prometheus.md", "deploy.yml"}
         vm = network.vm
         assert vm.call("compgen -c python; ldconfig -p | grep libbpf")[1] == ""
         vm.run(SETUP)

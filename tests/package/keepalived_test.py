@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 import pytest
+from support.manual import page
 from support.package.conf_sites import SITES, Site
-from support.package.debian_box import ROOT
 from support.package.debian_builds import drop_in_of, package_of
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS, DebianVm
@@ -167,7 +167,7 @@ def test_the_manual_upgrades_a_released_pair_that_then_reboots_under_traffic(pac
     old = package_of(LAST_RELEASE, release)
     disk = disk_with(old, release, f"{PREPARE} netbase; systemctl disable snmpd")
     version = package.name.split("_")[1].rpartition("+")[0]
-    manual = (ROOT / "docs/install.md").read_text()
+    manual = page("guides/upgrade")
     upgrade = re.search(r"(?m)^    (apt install .*keepalived_NEW.deb)", manual)[1]
     with (
         installed_director(disk, first_site(1)) as network,
@@ -233,7 +233,7 @@ def test_ebpf_works_under_keepalived_s_unit_and_the_manual_moves_on_to_the_servi
     master.run(f"lvskeeper drain {SERVERS[0]}")
     network.wait(lambda: connections_counted(master), "IPVS adds up its counters every 2 s")
     counted = connections_counted(master)
-    steps = (ROOT / "docs/take-over.md").read_text().partition("## Move on")[2].partition("\n#")[0]
+    steps = page("guides/own-service").partition("\n#")[0]
     master.run("\n".join(re.findall(r"^ {7}(\S.*)", steps, re.MULTILINE)))
     assert connections_counted(master) >= counted > 0
     network.serves()
@@ -241,8 +241,7 @@ def test_ebpf_works_under_keepalived_s_unit_and_the_manual_moves_on_to_the_servi
 
 
 def test_snmpd_gets_answers_from_the_service_with_the_lines_of_the_manual(disk):
-    section = (ROOT / "docs/monitoring.md").read_text().partition("\n## SNMP\n")[2]
-    blocks = re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)
+    blocks = re.findall(r"(?:^    .*\n)+", page("guides/snmp"), re.MULTILINE)
     enabling, for_snmpd, commands = map(textwrap.dedent, blocks[:3])
     with installed_director(disk, site(1)) as network:
         vm = network.vm

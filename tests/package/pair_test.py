@@ -9,12 +9,12 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from support.manual import page, section
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS, DebianVm
 from support.package.installed_director import installed_director, set_up_machine, who
 from support.package.vm_pair import SERVICE, is_master, site, visitors
-from support.pair.joined_pair import FIRST_CONFIGURATION, PAGE, SERVERS, STATE_SYNC
-from support.paths import ROOT
+from support.pair.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC
 
 pytestmark = [
     pytest.mark.root,
@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),
 ]
 
-SECTION = PAGE.partition("\n## Join the directors\n")[2].partition("\n#")[0]
+SECTION = section("guides/join", "Set it up")
 PREPARATION = (
     "apt-get install -y conntrackd firewalld ufw && systemctl disable conntrackd firewalld"
 )
@@ -32,12 +32,12 @@ FIREWALLS = {
 }
 DRAINED, OTHER = SERVERS.values()
 CONNECTIONS = 200
-MONITORING = (ROOT / "docs/monitoring.md").read_text()
+MONITORING = page("guides/prometheus")
 
 
 def commands(text):
     """Return the manual's commands in *text*, except those that copy and install the package."""
-    return "\n".join(re.findall(r"^    ((?:lvskeeper|install) .*)", text, re.MULTILINE))
+    return "\n".join(re.findall(r"^ {4,}((?:lvskeeper|install) .*)", text, re.MULTILINE))
 
 
 @pytest.fixture(scope="module")
@@ -150,7 +150,7 @@ def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair,
     network.serves()
     network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
 
-    procedure = commands(PAGE.partition("## Reboot both directors")[2].partition("\n#")[0])
+    procedure = commands(page("guides/reboot"))
     handover = procedure.removesuffix(" && reboot")
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(network.connect(SERVICE)) for _ in range(CONNECTIONS)]

@@ -13,7 +13,7 @@ from support.waiting import wait_until
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
-PAGE = (ROOT / "docs/resources.md").read_text()
+PAGE = (ROOT / "docs/guides/resources.md").read_text()
 CONFIGURATION = re.search(r"(?s)## A systemd unit\n\n```\n(.*?)```", PAGE)[1]
 UNIT = """[Service]
 ExecStartPre=/bin/sh -c 'echo "$(date +%%s.%%N) began" >>/root/times'

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.daemon.own_user import CAPABILITIES
+from support.manual import section
 from support.paths import ROOT
 
 from lvskeeper.cli.main import COMMANDS, build_parser
@@ -61,8 +62,8 @@ def test_the_rpm_calls_the_same_steps() -> None:
 
 def test_the_service_of_firewalld_has_all_that_directors_send_each_other() -> None:
     service = (PACKAGING / "firewalld.xml").read_text()
-    page = (ROOT / "docs/pair.md").read_text().partition("## What the directors send each other")[2]
-    cells = " ".join(re.findall(r"(?m)^\|[^|]*\|([^|]*)\|", page.partition("\n## ")[0]))
+    table = section("guides/firewall", "What the directors send each other")
+    cells = " ".join(re.findall(r"(?m)^\|[^|]*\|([^|]*)\|", table))
     assert set(re.findall(r'(?:port|value)="(\d+)"', service)) == set(re.findall(r"\b\d+\b", cells))
 
 

@@ -10,6 +10,7 @@ import subprocess
 import sys
 
 import pytest
+from support.manual import page
 from support.package.debian_box import ROOT, Machine, host_release
 from support.package.debian_builds import drop_in_of, package_of, upgraded
 from support.package.debian_vm import TEST_SECONDS
@@ -333,7 +334,7 @@ def test_commands_speak_for_the_unit_in_use(box):
     assert differs not in box.run("lvskeeper status")
     assert box.run("pgrep -xc keepalived") == "2\n"
 
-    steps = (ROOT / "docs/take-over.md").read_text().partition("## Move on")[2].partition("\n2.")[0]
+    steps = page("guides/own-service").partition("\n2.")[0]
     status, output = box.call("\n".join(re.findall(r"^ {7}(\S.*)", steps, re.MULTILINE)))
     assert status == 2
     assert f"{OWN}: note: judged for lvskeeper.service, which runs as lvskeeper" in output

@@ -117,7 +117,7 @@ def test_flaps_hold_a_director_back_only_for_a_master_that_gets_the_clients(setu
 
 
 def test_the_manual_names_each_limit():
-    manual = " ".join((ROOT / "docs/pair.md").read_text().split())
+    manual = " ".join((ROOT / "docs/limits/pair.md").read_text().split())
     assert [name for name in LIMITS if f"| {name} |" not in manual] == []
 
 

@@ -1,4 +1,4 @@
-"""The accepted differences. docs/keepalived.md has a row for each, in these words."""
+"""The accepted differences. docs/reference/keepalived.md has a row for each, in these words."""
 
 from itertools import takewhile
 from math import inf

@@ -55,10 +55,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_run_dir(parser)
     add_state_dir(parser)
     parser.epilog = (
-        "docs/events.md describes every event. The daemon keeps some thousand events in memory, "
-        "and 32 MB in its state directory; --since and --until read these without a daemon, too. "
-        "With -f, the command counts events that it could not read in time, and waits if the "
-        "daemon ends."
+        "docs/reference/events.md describes every event. The daemon keeps some thousand events in "
+        "memory, and 32 MB in its state directory; --since and --until read these without a "
+        "daemon, too. With -f, the command counts events that it could not read in time, and waits "
+        "if the daemon ends."
     )
 
 

@@ -31,9 +31,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_output(parser)
     add_run_dir(parser)
     parser.epilog = (
-        "docs/metrics.md describes every metric. If no daemon answers, FILE becomes empty, because "
-        "old values would be wrong. Exit status: 7 no daemon runs, 10 a role did not answer; the "
-        "metrics of the others are written."
+        "docs/reference/metrics.md describes every metric. If no daemon answers, FILE becomes "
+        "empty, because old values would be wrong. Exit status: 7 no daemon runs, 10 a role did "
+        "not answer; the metrics of the others are written."
     )
 
 

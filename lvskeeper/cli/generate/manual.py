@@ -2,7 +2,7 @@
 
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from lvskeeper.cli.generate.arguments import Argument, Command, Takes
@@ -13,13 +13,28 @@ DATE: Final = "2026-11-27"
 _WIDTH: Final = 76
 _SPECIAL: Final = {"\\": "\\e", "-": "\\-", "~": "\\(ti", "^": "\\(ha", "'": "\\(aq", "`": "\\(ga"}
 _LINK: Final = re.compile(r"\[([^\]]+)\]\([^)]+\)")
-_PAGE: Final = re.compile(r"(?<![\w/])(?=docs/[\w-]+\.)")
+_PAGE: Final = re.compile(r"(?<![\w/])(?=docs/[\w/-]+\.)")
 INSTALLED: Final = "/usr/share/doc/lvskeeper"
 """The folder into which packages install the repository's documents (packaging/docs.sh)."""
 _STRESS: Final = re.compile(r"(?<!\w)\*(?=\w)([^*\x01\x02]+)\*(?!\w)")
 _CODE: Final = re.compile(r"`([^`]+)`")
 _STATUS: Final = re.compile(r"  (\d+) +(.*)")
 
+EXAMPLES: Final = (
+    ("Test a changed file, and apply it:", "lvskeeper check\nlvskeeper reload"),
+    ("See what is up, and why a server is down:", "lvskeeper status\nlvskeeper explain 192.0.2.22"),
+    (
+        "Take a real server out for maintenance, and put it back:",
+        "lvskeeper drain 192.0.2.21 --wait\nlvskeeper undrain 192.0.2.21 --wait",
+    ),
+    ("Give the addresses to the peer before a reboot:", "lvskeeper handover --reason upgrade"),
+    ("Find what stops a client:", "lvskeeper trace 203.0.113.7"),
+    ("Read what happened last night:", "lvskeeper events --since 03:00 --until 03:30"),
+)
+TOA_EXAMPLES: Final = (
+    ("Trust two local addresses of the directors:", "lvskeeper-toa enable --trust 10.0.0.10-11"),
+    ("Count the handshakes that had the address of a client:", "lvskeeper-toa status"),
+)
 _SEE_ALSO: Final = (
     "conntrackd(8)", "ip(8)", "ipvsadm(8)", "lvskeeper(8)", "lvskeeper.conf(5)", "nft(8)",
 )  # fmt: skip
@@ -55,6 +70,7 @@ def command_page(root: Command) -> str:
         ".SH FILES",
         ".TP", ".I /etc/lvskeeper/lvskeeper.conf", "The configuration, where no other is named.",
         ".TP", ".I /run/lvskeeper", "The runtime directory, where no other is named.",
+        *_examples(EXAMPLES),
         *_foot("lvskeeper(8)"),
     ]  # fmt: skip
     return "\n".join(lines) + "\n"
@@ -68,11 +84,12 @@ def toa_page(command: Command) -> str:
     for argument in command.arguments:
         lines += _option(argument)
     lines += [".SH FILES", ".TP", ".I /etc/default/lvskeeper\\-toa", "The addresses to trust."]
+    lines += _examples(TOA_EXAMPLES)
     return "\n".join(lines) + "\n"
 
 
-def file_page() -> str:
-    """Return lvskeeper.conf(5)."""
+def file_page(example: str) -> str:
+    """Return lvskeeper.conf(5); *example* is a file, whose first paragraph is left out."""
     from lvskeeper.config.keywords.keyword import Keyword, Status
     from lvskeeper.config.keywords.table import BLOCKS, SAME
     from lvskeeper.config.reference.keywords import CONTENTS, render
@@ -111,6 +128,7 @@ def file_page() -> str:
         ".TP",
         ".I /etc/lvskeeper/lvskeeper.conf",
         "Read by the daemon, unless it gets another file.",
+        *_examples([("One web service, for one director or a pair:", example.split("\n\n", 1)[1])]),
         *_foot("lvskeeper.conf(5)"),
     ]
     return "\n".join(lines) + "\n"
@@ -121,6 +139,13 @@ def _head(title: str, section: int, name: str, summary: str) -> Iterator[str]:
     yield f".TH {title} {section} {DATE} lvskeeper"
     yield ".SH NAME"
     yield f"{_plain(name)} \\- {_plain(summary.rstrip('.'))}"
+
+
+def _examples(examples: Iterable[tuple[str, str]]) -> Iterator[str]:
+    yield ".SH EXAMPLES"
+    for index, (purpose, text) in enumerate(examples):
+        yield from (".PP",) if index else ()
+        yield from (*_text(purpose), ".PP", ".RS 4", ".EX", _plain(text.strip()), ".EE", ".RE")
 
 
 def _foot(own: str) -> Iterator[str]:

@@ -52,7 +52,7 @@ def refuse_confinement(program: Path = PROGRAM, enforce: Path = ENFORCE) -> None
                 "cover lvskeeper, which would run as root without that protection",
                 status=ExitStatus.UNSUPPORTED,
                 hint="Use lvskeeper.service, which has a user and a sandbox of its own: see "
-                "/usr/share/doc/lvskeeper/docs/take-over.md.",
+                "/usr/share/doc/lvskeeper/docs/start/keepalived.md.",
             )
 
 

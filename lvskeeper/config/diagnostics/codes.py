@@ -1,4 +1,4 @@
-"""The codes of all diagnostics. docs/diagnostics.md is generated from this table."""
+"""The codes of all diagnostics. docs/reference/diagnostics.md is generated from this table."""
 
 from enum import Enum
 from typing import final
@@ -383,7 +383,7 @@ class Code(Enum):
     USE_CHECK = (
         "LK0447",
         "A vrrp_check could replace this script.",
-        "docs/vip-checks.md has the block; keepalived does not know it.",
+        "docs/guides/vip-checks.md has the block; keepalived does not know it.",
     )
     VIP_NETWORK = (
         "LK0430",

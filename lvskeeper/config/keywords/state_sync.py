@@ -14,7 +14,7 @@ ROOT_BLOCK: Final = define.block(
     BLOCK,
     "",
     "Copy connections to the peer director, so that they survive a fail-over. lvskeeper runs "
-    "conntrackd for this. See docs/state-sync.md.",
+    "conntrackd for this. See docs/guides/state-sync.md.",
 )
 
 KEYWORDS: Final = (

@@ -375,7 +375,7 @@ _VIRTUAL: Final = (
         "TCP without persistence: a client whose SYN is refused or not answered reaches another "
         "real server with its next SYN. The server has weight 0 until it answers again, or its "
         "checks take it down. Works best with a `delay_loop` up to 6. Needs Linux 5.12. See "
-        "docs/redispatch.md.",
+        "docs/guides/redispatch.md.",
     ),
     define.value(
         "slow_start",

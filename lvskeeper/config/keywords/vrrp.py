@@ -56,7 +56,7 @@ ROOT_BLOCKS: Final = (
         "vrrp_check",
         "NAME",
         "Probes of a service on this machine to track; all must pass. See "
-        "[vip-checks.md](vip-checks.md).",
+        "docs/guides/vip-checks.md.",
         read=readers.name,
         min_words=2,
         max_words=2,
@@ -66,7 +66,7 @@ ROOT_BLOCKS: Final = (
         "vrrp_resource",
         "NAME",
         "What runs on the master only, such as a service or the claim of a cloud's address. See "
-        "[resources.md](resources.md).",
+        "docs/guides/resources.md.",
         read=readers.name,
         min_words=2,
         max_words=2,

@@ -144,7 +144,7 @@ def _as_others(scripts: list[tuple[Script, ScriptDefaults]], host: Host) -> Iter
     reported: set[str] = set()
     for script, who in scripts:
         if who.user not in reported and (why := host.user_problem(who.user)):
-            hint = "Set another script_user, or allow this one as docs/take-over.md shows."
+            hint = "Set another script_user, or allow this one as docs/guides/own-service.md shows."
             yield warning(Code.SCRIPT_USER, script.at.span(1), why, hint)
         reported.add(who.user)
 

@@ -1,4 +1,4 @@
-"""Explain the codes of diagnostics, for ``lvskeeper explain`` and docs/diagnostics.md.
+"""Explain the codes of diagnostics, for ``lvskeeper explain`` and docs/reference/diagnostics.md.
 
 The descriptions and hints come from :mod:`lvskeeper.config.diagnostics.codes`. The examples are
 diagnostics of the golden files; a test writes them to examples.json.
@@ -43,7 +43,7 @@ def _shown(example: Example) -> list[str]:
 
 
 def render(examples: Mapping[str, Example]) -> str:
-    """Return docs/diagnostics.md."""
+    """Return docs/reference/diagnostics.md."""
     contents = " · ".join(f"[{code.number}](#{code.number.lower()})" for code in Code)
     parts = [_INTRO, f"{contents}\n"]
     for code in Code:

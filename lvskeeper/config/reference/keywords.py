@@ -1,4 +1,4 @@
-"""The page docs/configuration.md."""
+"""The page docs/reference/configuration.md."""
 
 from typing import Final
 
@@ -55,7 +55,7 @@ or block and serves the rest. If that would do harm, it stays an error.
   them on, so `off` there is a warning. SECONDS is a decimal number without a unit.
 - `"CMD ARGS" [USER [GROUP]]` runs a command without a shell. It stands in double or single quotes,
   and the other kind groups its arguments: `"/bin/sh -c 'CMD; CMD > FILE'"`. Without a user, the
-  command runs as `script_user`. A backslash escapes; keepalived.md has the
+  command runs as `script_user`. A backslash escapes; the differences from keepalived have the
   [details](keepalived.md#quotes-and-backslashes).
 
 ## The form of YAML
@@ -175,6 +175,6 @@ def render() -> str:
         "",
         "## Diagnostics",
         "",
-        "Their codes are explained in [diagnostics.md](diagnostics.md).",
+        "Their codes are explained in [the messages of `check`](diagnostics.md).",
     ]
     return "\n".join(lines) + "\n"

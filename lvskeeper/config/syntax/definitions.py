@@ -1,7 +1,7 @@
 """Replace definitions, and apply conditions and sequences.
 
 The syntax is keepalived's: ``$NAME=`` and ``${NAME}``, ``@id`` and ``@^id``, ``~SEQ`` and ``~LST``
-(lib/parser.c). docs/keepalived.md lists intended differences. A line remembers the
+(lib/parser.c). docs/reference/keepalived.md lists intended differences. A line remembers the
 original place of each part, so that diagnostics refer to the file.
 """
 

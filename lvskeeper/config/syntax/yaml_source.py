@@ -5,7 +5,7 @@ how it is read, as in keepalived.conf. So ``no``, ``010`` and ``1:30`` are safe,
 has its place.
 
 A keyword with its value is an entry of a mapping, a block is a mapping, and blocks of one type are
-a list under their plural name. See docs/configuration.md.
+a list under their plural name. See docs/reference/configuration.md.
 """
 
 import re

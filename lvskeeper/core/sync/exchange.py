@@ -3,7 +3,7 @@
 Each second the IPVS process applies the effects of :meth:`Exchange.begin_poll`, and while
 conntrackd runs also of :meth:`Exchange.on_reading` and :meth:`Exchange.end_poll`. It must apply
 each effect before it takes the next, whose decision depends on the result. A new role can
-come between any two effects. docs/architecture.md has the invariants.
+come between any two effects. docs/design/architecture.md has the invariants.
 """
 
 from collections.abc import Iterator

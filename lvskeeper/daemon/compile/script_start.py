@@ -114,7 +114,7 @@ def _account(
         raise _NoAccountError(f"there is no group '{who.group}'", hint, missing=True) from None
     if not may_change and (who.user != own if service else entry.pw_uid != os.geteuid()):
         why = service.user_problem(who.user) if service else f"the daemon cannot become {who.user}"
-        hint = "Set another script_user, or allow this one as docs/take-over.md shows."
+        hint = "Set another script_user, or allow this one as docs/guides/own-service.md shows."
         raise _NoAccountError(why, hint)
     all_groups = who.rules is None or who.rules.supplementary_groups
     groups = os.getgrouplist(who.user, group) if all_groups else [group]

@@ -26,7 +26,7 @@ def render() -> str:
 
 def _lines() -> Iterator[str]:
     yield "\n## SNMP\n"
-    yield "[monitoring.md](monitoring.md#snmp) says how to enable it. The name of an object is its"
+    yield "[The guide](../guides/snmp.md) says how to enable it. The name of an object is its"
     yield "prefix and its column.\n"
     yield "| OID | prefix | columns |"
     yield "|---|---|---|"

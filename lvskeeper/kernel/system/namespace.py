@@ -52,7 +52,9 @@ def enter_namespace(name: str, keyword: str = "net_namespace") -> bool:
         if keyword == "net_namespace":
             hint += f" For the service, set NetworkNamespacePath={path} in its unit."
         else:
-            hint += " For the service, docs/operate.md lists the lines that its unit needs."
+            hint += (
+                " For the service, docs/guides/namespaces.md lists the lines that its unit needs."
+            )
         raise OperatorError(
             f"no right to enter {what}: that needs CAP_SYS_ADMIN",
             status=ExitStatus.PERMISSION,

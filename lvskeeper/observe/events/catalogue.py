@@ -2,7 +2,7 @@
 
 The class is the single source of the documentation: its docstring says what happened, ``CURE`` what
 to do, and the annotated fields what the event contains. Event names and fields are stable.
-``docs/events.md`` is generated from here.
+``docs/reference/events.md`` is generated from here.
 """
 
 from typing import Annotated, ClassVar, final

@@ -34,7 +34,9 @@ class VipUnanswered(Event, frozen=True):
 
     NAME: ClassVar = "vip_unanswered"
     LEVEL: ClassVar = Level.WARNING
-    CURE: ClassVar = "Do on the real server what the event says; docs/forwarding.md has all steps."
+    CURE: ClassVar = (
+        "Do on the real server what the event says; docs/guides/dr.md and tun.md have all steps."
+    )
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
     check: Annotated[str, "the check"]
@@ -107,7 +109,7 @@ class VipClaimed(Event, frozen=True):
     CURE: ClassVar = (
         "Find the machine by its MAC address; `lvskeeper doctor` names real servers. If it is a "
         "real server with DR, keep its address, and set arp_ignore 1 and arp_announce 2 there "
-        "(docs/forwarding.md). Shortly after a fail-over it may be the old master, whose packets "
+        "(docs/guides/dr.md). Shortly after a fail-over it may be the old master, whose packets "
         "the switch delayed. Otherwise remove the address there, because it takes traffic."
     )
     instance: Annotated[str, "name of the instance that has the address"]

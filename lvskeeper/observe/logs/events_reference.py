@@ -1,4 +1,4 @@
-"""The page docs/events.md."""
+"""The page docs/reference/events.md."""
 
 import inspect
 from typing import get_type_hints

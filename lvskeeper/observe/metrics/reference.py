@@ -1,4 +1,4 @@
-"""The page docs/metrics.md."""
+"""The page docs/reference/metrics.md."""
 
 from lvskeeper.observe.metrics.catalogue import METRICS
 from lvskeeper.observe.metrics.metric import Metric, Suite
@@ -11,7 +11,7 @@ _HEAD = """\
 [node_exporter](#names-of-node_exporters-ipvs-collector-namesnode)
 
 Prometheus scrapes these metrics at `/metrics` on the address of
-[`web_listen`](monitoring.md#prometheus). Names and labels are stable. The control
+[`web_listen`](../guides/prometheus.md). Names and labels are stable. The control
 socket has them too:
 
     curl --unix-socket /run/lvskeeper/control.sock http://lvskeeper/metrics

@@ -142,7 +142,7 @@ class ProblemKind(_Facts, Enum):
         Cost.OUTAGE, "Clients that get such a LIP and server fail, although the checks pass.",
         _RETRIES,
     )  # fmt: skip
-    QUORUM_LOST = Cost.RISK, "Too few real servers have all its clients.", _SERVICE, "QuorumLost"
+    QUORUM_LOST = Cost.RISK, "Too few real servers carry the whole load.", _SERVICE, "QuorumLost"
     SERVICE_IN_DOUBT = (
         Cost.RISK,
         "Some or all of its clients may get no answer.",

@@ -119,7 +119,7 @@ def test_a_good_pair_gets_one_line():
     assert done.status == 0
 
 
-@pytest.mark.claim("docs/pair.md#rehearse-failures")
+@pytest.mark.claim("docs/guides/rehearse.md")
 def test_a_mistake_gets_its_place_its_story_and_a_hint():
     text = script(2) + instance(TRACK)
     done = rehearse(text)
@@ -521,11 +521,11 @@ def documented():
             yield file.name, filled_in(file.read_text())
         elif "vrrp_instance" in file.read_text() and file.parent.name != "pair":
             yield file.name, [file, file]
-    for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))):
+    for page in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))):
         blocks = re.findall(r"^```\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
         for number, text in enumerate(blocks):
             if "vrrp_instance" in text and page.name not in {"diagnostics.md", "configuration.md"}:
-                yield f"{page.name}-{number}", text
+                yield f"{page.parent.name}-{page.name}-{number}", text
 
 
 @pytest.mark.parametrize("given", [pytest.param(it, id=name) for name, it in documented()])

@@ -21,7 +21,7 @@ from lvskeeper.config.syntax.include import MAX_DEPTH
 if TYPE_CHECKING:
     from lvskeeper.config.diagnostics.diagnostic import Diagnostic
 
-PAGE = ROOT / "docs" / "diagnostics.md"
+PAGE = ROOT / "docs/reference/diagnostics.md"
 WRITE = os.environ.get("LVSKEEPER_GOLDEN") == "write"
 MAX_HINT: Final = 100
 """Longest hint of an example, in characters."""
@@ -65,7 +65,7 @@ def test_the_page_is_up_to_date() -> None:
     if WRITE:
         PAGE.write_text(render(read_examples()))
     assert PAGE.read_text() == render(read_examples()), (
-        "python -m lvskeeper.cli.explain > docs/diagnostics.md"
+        "python -m lvskeeper.cli.explain > docs/reference/diagnostics.md"
     )
 
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.config.memory_files import MemoryFiles
 from support.daemon.commands import command
-from support.paths import ROOT
+from support.manual import page
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import load
@@ -30,7 +30,7 @@ def read(line, *, as_keepalived=False):
 
 
 def rows_of_the_manual():
-    section = (ROOT / "docs/keepalived.md").read_text().partition("### Quotes and backslashes")[2]
+    section = page("reference/keepalived").partition("### Quotes and backslashes")[2]
     rows = re.findall(r"\| `(.+?)` \| (.+?) \| (.+?) \|\n", section.partition("\n## ")[0])
     assert rows
     return rows

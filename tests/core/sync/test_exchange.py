@@ -1,4 +1,4 @@
-"""The invariants of docs/architecture.md, over random stories. The model checks each effect."""
+"""The invariants of docs/design/architecture.md, checked at each effect of random stories."""
 
 import random
 

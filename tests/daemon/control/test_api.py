@@ -325,7 +325,7 @@ async def test_idle_connections_delay_no_other_client(tmp_path: Path) -> None:
 
 
 async def test_the_manual_names_every_path_field_and_code() -> None:
-    page = (ROOT / "docs" / "control-socket.md").read_text()
+    page = (ROOT / "docs/reference/control-socket.md").read_text()
     documented = set(re.findall(r"`(GET|POST) /v1(/\w+)`", page))
     assert documented == {("GET", "/cluster"), *((route.method, route.path) for route in ROUTES)}
     for route in ROUTES:

@@ -1,4 +1,4 @@
-"""Each machine of a site as a client of each kind of service: the table in docs/forwarding.md."""
+"""Each machine of a site as a client of each kind of service: docs/concepts/forwarding.md."""
 
 import pytest
 from support.kernel.toa import NEEDS_PROGRAMS

@@ -168,7 +168,7 @@ DIFFERENT = {
     r"|.*\.68\.1\.3\.1\.7\..*|.*\.207\.1\.1\.1\.1\.3\..*",
     "not served": r"K\.1\.(3|10|11)\..*|K\.3\.6\..*",
 }
-"""docs/monitoring.md names them."""
+"""docs/limits/monitoring.md names them."""
 
 
 def differences(theirs, own):

@@ -1,4 +1,4 @@
-"""docs/take-over.md on a real kernel: from keepalived to us, and no connection ends."""
+"""docs/guides/own-service.md on a real kernel: from keepalived to us, and no connection ends."""
 
 import sys
 from collections.abc import Iterator

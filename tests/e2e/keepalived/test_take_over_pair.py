@@ -1,4 +1,4 @@
-"""All steps of docs/take-over.md for a pair with ``track_bfd`` over IPv6 and included files."""
+"""docs/guides/own-service.md for a pair with ``track_bfd`` over IPv6 and included files."""
 
 import shutil
 import sys

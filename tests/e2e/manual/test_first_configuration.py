@@ -1,11 +1,11 @@
 """The README's first configuration serves a client, and prints what is shown."""
 
 import re
-import sys
 import time
 
 import pytest
 from support.daemon.console_sessions import differences, is_as_shown, steps_of
+from support.manual import assert_as_shown, command_of, page
 from support.networks.forwarding_net import answers
 from support.observe.scraping import get
 from support.paths import ROOT
@@ -20,7 +20,7 @@ from lvskeeper.observe.page.history import HOUR
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
 README = (ROOT / "README.md").read_text()
-MONITORING = (ROOT / "docs/monitoring.md").read_text()
+SHOWN = page("reference/status") + page("guides/checks")
 CONFIGURATION = re.search(r"^```\n(vrrp_instance.*?)^```", README, re.DOTALL | re.MULTILINE)
 HOSTS = {"client": 100, "one": 1, "two": 2, "web1": 21, "web2": 22}
 """Hosts of one network, and the last number of their addresses."""
@@ -52,7 +52,7 @@ def network():
             host.reap()
 
 
-@pytest.mark.claim("docs/pair.md")
+@pytest.mark.claim("docs/start/pair.md")
 def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_path):
     file = tmp_path / "lvskeeper.conf"
     file.write_text(CONFIGURATION[1])
@@ -71,16 +71,16 @@ def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_p
             assert found.keys() == {"web1", "web2"}
             assert set(found.values()) <= {"192.0.2.200", "192.0.2.201"}
             if daemon is one:
+                assert_as_shown("start/director", command_of(network["one"], one))
                 one.stop()
                 two.wait_for("vrrp_state_changed", new="MASTER", timeout=60)
 
         servers[1].kill()
         two.wait_for("real_server_down")
         for command in ("lvskeeper status", "lvskeeper explain 192.0.2.22"):
-            words = [sys.executable, "-m", *command.split(), f"--run-dir={two.run_dir}"]
-            printed = network["two"].run(words, check=False).stdout.splitlines()
-            for page in (README, MONITORING):
-                (step,) = [step for step in steps_of(page) if step.command == command]
+            printed = command_of(network["two"], two)(*command.split()[1:]).stdout.splitlines()
+            for text in (README, SHOWN):
+                (step,) = [step for step in steps_of(text) if step.command == command]
                 assert is_as_shown(step.shown, printed), differences(step, printed)
 
 
@@ -98,8 +98,8 @@ def test_the_status_page_has_graphs_of_the_kernels_counters(network, tmp_path):
         while time.monotonic() < end:
             assert answers(network["client"], VIP, WEB)
             time.sleep(PAUSE)
-        page = get(web, "/")[2].decode()
-    assert "1 service up; 2 of 2 real servers up" in page
-    peaks = dict(re.findall(r'aria-label="(\w+), peak ([\d.]+)', page))
+        shown = get(web, "/")[2].decode()
+    assert "1 service up; 2 of 2 real servers up" in shown
+    peaks = dict(re.findall(r'aria-label="(\w+), peak ([\d.]+)', shown))
     assert float(peaks["new"]) > 0
     assert float(peaks["traffic"]) > 0

@@ -1,4 +1,4 @@
-"""first_hour.md, replayed: its commands say what it shows. docs/take-over.md quotes some of them.
+"""first_hour.md, replayed: its commands say what it shows. docs/start/keepalived.md quotes some.
 
 On a kernel with IPVS the machine is served by keepalived; elsewhere a table in memory stands in for
 both. A failure has the session as it really went in its captured output.

@@ -1,4 +1,4 @@
-"""docs/forwarding.md serves clients: its configurations and commands, copied as they are."""
+"""The guides to the forwarding methods serve clients, with their own files and commands."""
 
 import json
 import re
@@ -6,13 +6,13 @@ import sys
 import time
 
 import pytest
+from support.manual import assert_as_shown, command_of, configurations, page
 from support.networks.forwarding_net import (
     FAR,
     VIPS,
     answers,
     block,
     forwarding_network,
-    section,
     set_up_direct,
     shell,
 )
@@ -33,7 +33,7 @@ def network():
 
 def set_up_tunnel(host, number):
     """Run the commands of the page's unit, with the addresses of this host."""
-    unit = block(section("TUN"), "lvs-tunnel")
+    unit = block(page("guides/tun"), "lvs-tunnel")
     for command in re.findall(r"^ExecStart=(.*)$", unit, re.MULTILINE):
         own = command.replace("2001:db8:1::21", f"2001:db8:1::{number}")
         own = own.replace("198.51.100.1 ", "198.51.100.254 ")
@@ -69,6 +69,7 @@ def test_direct_routing(network, tmp_path):
             assert set(answers(network["client"], vip, names).values()) <= {
                 "192.0.2.100", "2001:db8::100",
             }  # fmt: skip
+        assert_as_shown("guides/dr", command_of(network["one"], daemon))
         mark = time.monotonic()
         network["near1"].ip("address del 192.0.2.10/32 dev lo")
         lost = daemon.wait_for("vip_unanswered", since=mark, timeout=60)
@@ -94,6 +95,7 @@ def test_tunnels(network, tmp_path):
         daemon.start()
         for vip in VIPS:
             assert answers(network["client"], vip, FAR).keys() == FAR.keys()
+        assert_as_shown("guides/tun", command_of(network["one"], daemon))
         assert not [
             one
             for one in doctor(network, "tun")
@@ -116,7 +118,7 @@ def test_tunnels(network, tmp_path):
 
 @pytest.mark.long
 def test_nat(network, tmp_path):
-    commands = block(section("NAT"), "ip route replace")
+    commands = block(page("guides/nat"), "ip route replace")
     for name in FAR:
         shell(network[name], commands)
     start_servers([Server(network[name], name, http=[80]) for name in FAR])
@@ -124,6 +126,21 @@ def test_nat(network, tmp_path):
         daemon.start()
         for vip in VIPS:
             assert answers(network["client"], vip, FAR).keys() == FAR.keys()
+        assert_as_shown("guides/nat", command_of(network["one"], daemon))
+
+
+@pytest.mark.long
+def test_fullnat_between_two_networks(network, tmp_path):
+    (text,) = configurations(page("guides/fullnat"))
+    (tmp_path / "file").write_text(text)
+    for number, name in enumerate(FAR, 11):
+        network[name].ip(f"address add 198.51.100.{number}/24 dev eth0")
+    start_servers([Server(network[name], name, http=[80]) for name in FAR])
+    with Daemon(network["one"], tmp_path / "file", tmp_path / "run") as daemon:
+        daemon.start()
+        found = answers(network["client"], "192.0.2.10", FAR)
+        assert_as_shown("guides/fullnat", command_of(network["one"], daemon))
+        assert set(found.values()) <= {"198.51.100.200", "198.51.100.201"}
 
 
 @pytest.mark.long

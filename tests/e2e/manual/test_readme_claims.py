@@ -188,7 +188,7 @@ def site(pair):
     return pair
 
 
-@pytest.mark.claim("docs/forwarding.md")
+@pytest.mark.claim("docs/concepts/forwarding.md")
 def test_each_forwarding_method_serves(pair):
     assert answers(pair.client, VIP, FAR) == dict.fromkeys(FAR, LIP)
     for port, server in ((NAT, "far1"), (DR, "near1"), (TUN, "near2")):
@@ -196,7 +196,7 @@ def test_each_forwarding_method_serves(pair):
         assert (page.server, page.peer) == (server, CLIENT)
 
 
-@pytest.mark.claim("docs/performance.md#checks")
+@pytest.mark.claim("docs/reference/performance.md#checks")
 def test_a_check_keeps_its_connection(pair):
     def ports():
         listing = pair.hosts["far1"].run(["ss", "-Htn", "state", "established", f"sport {WEB}"])
@@ -212,7 +212,7 @@ def test_a_check_keeps_its_connection(pair):
     assert ports() == before
 
 
-@pytest.mark.claim("docs/protection.md")
+@pytest.mark.claim("docs/guides/access.md")
 def test_syn_cookies_and_limits_let_good_clients_through(pair):
     assert pair.ask(COOKIES).server == "far1"
     master, _ = pair.roles()
@@ -225,7 +225,7 @@ def test_syn_cookies_and_limits_let_good_clients_through(pair):
         pair.ask(LIMITED)
 
 
-@pytest.mark.claim("docs/client-address.md")
+@pytest.mark.claim("docs/concepts/forwarding.md#the-clients-address")
 def test_servers_behind_fullnat_see_the_client(pair):
     assert pair.ask(TOA).own
     uploads = pair.folder / "nginx"
@@ -236,7 +236,7 @@ def test_servers_behind_fullnat_see_the_client(pair):
         proxy_servers.put(client, uploads)
 
 
-@pytest.mark.claim("docs/monitoring.md")
+@pytest.mark.claim("docs/guides/prometheus.md")
 def test_the_page_the_metrics_snmp_and_trace_show_the_service(pair):
     master, _ = pair.roles()
     settings = pair.folder / "snmpd.conf"
@@ -261,7 +261,7 @@ def test_the_page_the_metrics_snmp_and_trace_show_the_service(pair):
     assert master.host.run([*snmp, "snmpget", *ASK, "-Oqv", state]).stdout == "2\n"  # master
 
 
-@pytest.mark.claim("docs/operate.md")
+@pytest.mark.claim("docs/guides/change.md")
 def test_a_change_is_planned_and_rolled_back_and_a_server_is_drained(pair):
     master, _ = pair.roles()
     file = master.daemon.file
@@ -282,7 +282,7 @@ def test_a_change_is_planned_and_rolled_back_and_a_server_is_drained(pair):
     assert pair.servers() == set(FAR)
 
 
-@pytest.mark.claim("docs/redispatch.md")
+@pytest.mark.claim("docs/guides/redispatch.md")
 def test_no_connection_fails_while_a_real_server_does_not_answer(pair):
     master, _ = pair.roles()
     mark = time.monotonic()
@@ -293,7 +293,7 @@ def test_no_connection_fails_while_a_real_server_does_not_answer(pair):
     answers(pair.client, VIP, FAR)
 
 
-@pytest.mark.claim("docs/pair.md#reboot-both-directors-under-traffic")
+@pytest.mark.claim("docs/guides/reboot.md")
 def test_no_request_fails_during_a_handover(site):
     master, backup = site.roles()
     with contextlib.closing(Idle(site.client, VIP, WEB)) as idle:
@@ -308,7 +308,7 @@ def test_no_request_fails_during_a_handover(site):
     succeeds(master, "handover", "--cancel")
 
 
-@pytest.mark.claim("docs/pair.md#a-link-that-fails-in-silence")
+@pytest.mark.claim("docs/guides/join.md#a-link-that-fails-in-silence")
 def test_the_service_returns_while_the_link_to_the_real_servers_is_silent(site):
     master, backup = site.roles()
     mark = time.monotonic()
@@ -319,8 +319,8 @@ def test_the_service_returns_while_the_link_to_the_real_servers_is_silent(site):
     site.repair()
 
 
-@pytest.mark.claim("docs/state-sync.md")
-@pytest.mark.claim("docs/pair.md#fail-over-in-less-than-100-ms")
+@pytest.mark.claim("docs/guides/state-sync.md")
+@pytest.mark.claim("docs/guides/fast-failover.md")
 def test_open_connections_outlive_the_master_and_bfd_notices_its_death(site):
     mark = time.monotonic()
     for director in site.directors:
@@ -347,7 +347,7 @@ def test_open_connections_outlive_the_master_and_bfd_notices_its_death(site):
     assert backup.daemon.stop() == 0
 
 
-@pytest.mark.claim("docs/pair.md#a-vip-for-haproxy-or-nginx")
+@pytest.mark.claim("docs/start/program.md")
 def test_a_file_of_keepalived_moves_a_vip_for_nginx(tmp_path):
     file = tmp_path / "keepalived.conf"
     file.write_text(
@@ -367,7 +367,7 @@ def test_a_file_of_keepalived_moves_a_vip_for_nginx(tmp_path):
         answers(hosts["client"], VIP, ["two"])
 
 
-@pytest.mark.claim("docs/vip-checks.md")
+@pytest.mark.claim("docs/guides/vip-checks.md")
 def test_the_vip_leaves_a_haproxy_that_hangs(tmp_path):
     recipe, file = RECIPES["haproxy"], tmp_path / "file.conf"
     file.write_text(manual_file("haproxy").replace("interface", "@two priority 150\ninterface"))
@@ -384,9 +384,9 @@ def test_the_vip_leaves_a_haproxy_that_hangs(tmp_path):
         wait_until(lambda: recipe.ask(hosts["client"]) == "192.0.2.1")
 
 
-@pytest.mark.claim("docs/cluster.md")
+@pytest.mark.claim("docs/guides/cluster.md")
 def test_each_director_of_a_cluster_serves_the_clients_that_a_router_sends(tmp_path):
-    page = (ROOT / "docs/cluster.md").read_text()
+    page = (ROOT / "docs/guides/cluster.md").read_text()
     text = page.partition("```\n")[2].partition("```")[0]
     vip = "203.0.113.1"
     for old, new in (

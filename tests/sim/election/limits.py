@@ -1,4 +1,4 @@
-"""The exceptions of the matrix. docs/pair.md names each with its reason, in these words."""
+"""The exceptions of the matrix. docs/limits/pair.md names each with its reason, in these words."""
 
 from math import inf
 

@@ -149,5 +149,5 @@ OTHERWISE: Final = (
 
 
 def rows() -> list[str]:
-    """Return the rows of the table in docs/keepalived.md."""
+    """Return the rows of the table in docs/reference/keepalived.md."""
     return [f"| {' | '.join(cells)} |" for cells in (*REFUSED.values(), *OTHERWISE)]

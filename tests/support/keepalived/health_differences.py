@@ -12,7 +12,7 @@ Quorum, hysteresis, sorry server, weights, `alpha`, `omega`, `inhibit_on_failure
 FIFOs and mails work as in keepalived 2.2.7. So do the checks: `connect_timeout` begins again with
 each wait for data, so a slow page or mail server stays up (`check_timeout` limits the whole check).
 A page of a wrong length is only logged. Between the checks, a server that refuses clients gets
-weight 0 as a [suspect](redispatch.md#suspects); keepalived goes on sending it clients.
+weight 0 as a [suspect](../concepts/suspects.md); keepalived goes on sending it clients.
 
 | What | keepalived | lvskeeper |
 | --- | --- | --- |
@@ -81,7 +81,7 @@ same as keepalived.
 
 
 def section() -> str:
-    """Return the section of docs/keepalived.md."""
+    """Return the section of docs/reference/keepalived.md."""
     explained = ((one.what, one.keepalived, one.lvskeeper) for one in EXPLAINED)
     rows = "".join(
         f"| {what} | {theirs} | {own} |\n" for what, theirs, own in (*_DIFFERENCES, *explained)

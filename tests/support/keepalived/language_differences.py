@@ -143,7 +143,7 @@ _VALUES: Final = """
 
 
 def page() -> str:
-    """Return the section of docs/keepalived.md."""
+    """Return the section of docs/reference/keepalived.md."""
     rows = [f"| {one.title} | {one.said} | {one.reason} |" for one in DIFFERENCES]
     tables = ((_INTRO, rows), (_REST + _VALUES, value_rows()), (_LENIENT, lenient_rows()))
     return "".join(head + "\n".join(rows) + "\n" for head, rows in tables)

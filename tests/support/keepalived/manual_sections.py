@@ -1,11 +1,11 @@
-"""Sections of docs/keepalived.md that the tests write from their own tables."""
+"""Sections of docs/reference/keepalived.md that the tests write from their own tables."""
 
 import os
 import re
 
 from support.paths import ROOT
 
-PAGE = ROOT / "docs/keepalived.md"
+PAGE = ROOT / "docs/reference/keepalived.md"
 
 
 def assert_section(text: str) -> None:

@@ -41,7 +41,7 @@ LENIENT: Final = (
     Lenient(Kind.COMMAND, "a command is empty, or has arguments but no quotes",
             "reads an argument as the name of a user, logs it, and does not use the script",
             "an error, because the script would never run"),
-    Lenient(Kind.COMMAND, "a command has `;`, `|`, `&&`, `> FILE` or a word such as `cd`",
+    Lenient(Kind.COMMAND, "a command has `;`, `\\|`, `&&`, `> FILE` or a word such as `cd`",
             "passes these words to the program, without a shell; Taobao's version has one",
             "an error that shows the form with `/bin/sh -c`; a warning for mere redirections"),
     Lenient(Kind.INTEGER, "a number is out of range, or is followed by other characters",
@@ -85,5 +85,5 @@ COMPLAINTS: Final = (
 
 
 def rows() -> list[str]:
-    """Return the rows of the table in docs/keepalived.md."""
+    """Return the rows of the table in docs/reference/keepalived.md."""
     return [f"| {one.what} | {one.said} | {one.reason} |" for one in (*LENIENT, *COMPLAINTS)]

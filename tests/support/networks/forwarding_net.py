@@ -1,16 +1,15 @@
-"""The network of docs/forwarding.md: directors, a client, and real servers near and far."""
+"""The network of the guides: directors, a client, and real servers near and far."""
 
 import contextlib
 import re
 
-from support.paths import ROOT
+from support.manual import page
 from support.traffic import single_requests
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace, run_ip, set_sysctls
 
-PAGE = (ROOT / "docs/forwarding.md").read_text()
 NEAR = {"client": 100, "one": 1, "two": 2, "gateway": 254, "near1": 21, "near2": 22}
 FAR = {"far1": 21, "far2": 22}
 """Hosts of the director's network and of another one, with the last number of their addresses."""
@@ -88,10 +87,6 @@ def answers(client, vip, servers, patience=LIMIT):
     return found
 
 
-def section(title):
-    return re.search(rf"^## {title}\n(.*?)(?=^## |\Z)", PAGE, re.DOTALL | re.MULTILINE)[1]
-
-
 def block(text, word):
     """Return the first code block of *text* with *word*, without its indentation."""
     blocks = re.findall(r"^( *)```\n(.*?)^ *```", text, re.DOTALL | re.MULTILINE)
@@ -105,8 +100,8 @@ def shell(host, text):
 
 def set_up_direct(host):
     """Do what the page says, with the real systemd-networkd in a mount namespace of its own."""
-    shell(host, block(section("DR"), "sysctl"))
-    commands = block(section("DR"), "networkctl").replace("networkctl reload", "")
+    shell(host, block(page("guides/dr"), "sysctl"))
+    commands = block(page("guides/dr"), "networkctl").replace("networkctl reload", "")
     prepare = (
         "mount -t tmpfs run /run; mkdir -p /run/systemd/netif /etc/systemd/network\n"
         "mount -t tmpfs network /etc/systemd/network; mount -o remount,bind,ro /sys\n"

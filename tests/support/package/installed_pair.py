@@ -6,7 +6,8 @@ import json
 import re
 import shutil
 
-from support.package.debian_box import ROOT, Machine
+from support.manual import page
+from support.package.debian_box import Machine
 from support.package.machine_queries import FILE, UNIT, journal
 from support.waiting import wait_until
 
@@ -45,7 +46,7 @@ vrrp_instance web {{
 }}
 """
 NGINX = "server { listen 80; if (-f /run/broken) { return 503; } return 200 $hostname; }"
-DROP_IN = re.search(r"install -D .*script-users.conf", (ROOT / "docs/take-over.md").read_text())[0]
+DROP_IN = re.search(r"install -D .*script-users.conf", page("guides/own-service"))[0]
 FIXES = re.compile(
     r"[`(]((?:ch(?:mod|grp|own)|sed|groupadd|ip|sysctl|systemctl|lvskeeper) [^`()]+)[`)]"
 )

@@ -1,4 +1,4 @@
-"""Two directors with DR, set up as docs/pair.md says."""
+"""Two directors with DR, set up as docs/guides/join.md says."""
 
 import contextlib
 import re
@@ -9,6 +9,7 @@ import time
 
 from support.ipvs.fake_ipvs import FakeIpvs
 from support.ipvs.table_server import TableServer
+from support.manual import configurations, page
 from support.networks.forwarding_net import forwarding_network
 from support.paths import ROOT
 from support.waiting import LIMIT, wait_until
@@ -19,9 +20,10 @@ from lvskeeper.cli.main import main
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.lab.daemon import Daemon
 
-PAGE = (ROOT / "docs/pair.md").read_text()
-STATE_SYNC = re.search(r"^state_sync \{.*?^\}\n", PAGE, re.DOTALL | re.MULTILINE)[0]
-PAIR_COMMAND = shlex.split(re.search(r"^ +lvskeeper (pair .*)", PAGE, re.MULTILINE)[1])
+(STATE_SYNC,) = configurations(page("guides/state-sync"))
+PAIR_COMMAND = shlex.split(
+    re.search(r"^ +lvskeeper (pair .*)", page("guides/join"), re.MULTILINE)[1]
+)
 README = (ROOT / "README.md").read_text()
 FIRST_CONFIGURATION = re.search(r"(?ms)^```\n(vrrp_instance.*?)^```", README)[1]
 VIP = "192.0.2.10"

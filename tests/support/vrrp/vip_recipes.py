@@ -12,7 +12,7 @@ from typing import NamedTuple
 import dns.exception
 import dns.message
 import dns.query
-from support.paths import ROOT
+from support.manual import page
 from support.waiting import wait_until
 
 from lvskeeper.lab.netns import inside
@@ -39,7 +39,7 @@ http {{
 
 def manual_file(name):
     """Return the file of the manual with the check *name*."""
-    pages = "".join((ROOT / "docs" / page).read_text() for page in ("pair.md", "vip-checks.md"))
+    pages = page("start/program") + page("guides/vip-checks")
     return re.search(rf"^```\n(vrrp_check {name} .*?)^```", pages, re.DOTALL | re.MULTILINE)[1]
 
 

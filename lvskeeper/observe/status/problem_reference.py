@@ -1,0 +1,16 @@
+"""The table of all kinds of problems, in docs/troubleshooting.md."""
+
+from typing import Final
+
+from lvskeeper.observe.status.problem_kinds import TO_DOCTOR, ProblemKind
+
+_HEAD: Final = "| kind | what it means for clients | what to do |\n| --- | --- | --- |\n"
+
+
+def with_kinds(page: str) -> str:
+    """Return the text of *page* with the current rows in the table that ends it."""
+    rows = (
+        f"| `{kind.label}` | {kind.effect} | {kind.step.format('NAME').removesuffix(TO_DOCTOR)} |\n"
+        for kind in sorted(ProblemKind, key=lambda kind: kind.label)
+    )
+    return page[: page.index(_HEAD)] + _HEAD + "".join(rows)
