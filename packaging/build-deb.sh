@@ -11,15 +11,8 @@ maintainer="the authors of lvskeeper <${DEBEMAIL:-lvskeeper@example.org}>"
 doc=$stage/usr/share/doc/$name
 
 install -d "$stage/DEBIAN" "$doc"
-cat >"$doc/copyright" <<END
-Copyright $(date -u +%Y) the authors of lvskeeper
-
-Licensed under the Apache License, Version 2.0: /usr/share/common-licenses/Apache-2.0
-END
-[ ! -d "$stage/usr/lib/lvskeeper" ] || cat >>"$doc/copyright" <<END
-
-The licenses of the libraries are in /usr/lib/lvskeeper/libraries/*.dist-info.
-END
+cp "$here/copyright" "$doc/copyright"
+[ -d "$stage/usr/lib/lvskeeper" ] || sed -i '/^The libraries/,$d' "$doc/copyright"
 gzip -9n >"$doc/changelog.gz" <<END
 $name ($version) unstable; urgency=medium
 

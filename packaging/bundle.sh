@@ -80,6 +80,18 @@ chmod 755 "$tree/bin/lvskeeper"
 packaging/docs.sh "$root"
 mv "$root/usr/share" "$tree/"
 rmdir "$root/usr"
+$pip - "$base" "$tree" >>"$tree/share/doc/lvskeeper/copyright" <<'END'
+import json, pathlib, sys
+base, tree = map(pathlib.Path, sys.argv[1:])
+names = {file.name for file in [*tree.glob("lib*/*.so*"), *tree.glob("bin/python3.11")]}
+print("\nThe bundle also has files of these packages of conda-forge:\n")
+for package in (json.loads(file.read_text()) for file in sorted(base.glob("conda-meta/*.json"))):
+    if names & {name.rpartition("/")[2] for name in package["files"]}:
+        print(f"  {package['name']:18} {package['license']}")
+print("""
+lib64-bpf has libbpf (LGPL-2.1-only OR BSD-2-Clause), libelf (GPL-2.0-or-later OR
+LGPL-3.0-or-later) and glibc (LGPL-2.1-or-later) of the machine that built it.""")
+END
 
 # First they run here, then there
 move_to() {

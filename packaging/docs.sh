@@ -12,9 +12,9 @@ for page in packaging/man/*.[58]; do
     put "$page" "$place"
     gzip -9nf "$stage$place"
 done
-put LICENSE $doc/copyright
+cat packaging/copyright LICENSE | put /dev/stdin $doc/copyright
 put packaging/systemd/script-users.conf $doc/script-users.conf
-for file in README.md CONTRIBUTING.md docs/*.md docs/*.json docs/*.png packaging/monitoring/*; do
+for file in README.md CONTRIBUTING.md $(find docs -type f) packaging/monitoring/*; do
     put "$file" "$doc/$file"
 done
 find conf -type f | while read -r file; do

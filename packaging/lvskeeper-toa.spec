@@ -6,7 +6,7 @@ Name: lvskeeper-toa
 Version: %(%{interpreter} %{_sourcedir}/packaging/version.py)
 Release: 1%{?dist}
 Summary: Client addresses for real servers behind FULLNAT
-License: Apache-2.0
+License: Apache-2.0 AND (Apache-2.0 OR GPL-2.0-or-later)
 BuildArch: noarch
 BuildRequires: %{interpreter}, clang, git-core, libbpf-devel
 Requires: %{interpreter}, (libbpf.so.1()(64bit) or libbpf.so.1)

@@ -14,7 +14,8 @@ Name: lvskeeper
 Version: %(%{interpreter} %{_sourcedir}/packaging/version.py)
 Release: 1%{?dist}
 Summary: High availability for Linux Virtual Server
-License: Apache-2.0
+# packaging/copyright says which part has which
+License: Apache-2.0 AND (Apache-2.0 OR GPL-2.0-or-later) AND BSD-2-Clause AND BSD-3-Clause AND ISC AND MIT AND PSF-2.0
 BuildRequires: %{interpreter}, clang, git-core, libbpf-devel
 Requires: %{interpreter}, %{libpython}()(%{__isa_bits}bit), iproute, kmod, nftables, pcre2, systemd
 Requires(pre): systemd

@@ -21,5 +21,6 @@ put 644 packaging/systemd/lvskeeper-toa.service /usr/lib/systemd/system/lvskeepe
 put 644 packaging/systemd/lvskeeper-toa.default /etc/default/lvskeeper-toa
 put 644 packaging/toa/lvskeeper-toa.8 /usr/share/man/man8/lvskeeper-toa.8
 gzip -9n "$stage/usr/share/man/man8/lvskeeper-toa.8"
-put 644 docs/client-address.md /usr/share/doc/lvskeeper-toa/client-address.md
-put 644 LICENSE /usr/share/doc/lvskeeper-toa/copyright
+put 644 docs/guides/toa.md /usr/share/doc/lvskeeper-toa/toa.md
+sed '/^The libraries/,$d' packaging/copyright | cat - LICENSE |
+    put 644 /dev/stdin /usr/share/doc/lvskeeper-toa/copyright
