@@ -124,7 +124,7 @@ def test_the_events_and_keywords_that_they_name_exist() -> None:
 
 
 def test_the_impacts_of_a_plan_match_the_program() -> None:
-    listed = re.search(r"has its impact: (.*?)\.\n", TEXTS["guides/change"], re.DOTALL)
+    listed = re.search(r"has its impact: (.*?)\.", TEXTS["guides/change"], re.DOTALL)
     assert listed is not None
     assert re.findall(r"`([a-z ]+)`", listed[1]) == [effect.value for effect in Effect]
 
