@@ -5,6 +5,7 @@ The tests share one pair, because its installation takes minutes in emulation.
 
 import contextlib
 import json
+import math
 import platform
 import re
 import shutil
@@ -42,7 +43,6 @@ sed -i 's/^UsePAM yes/UsePAM no/' /etc/ssh/sshd_config
 """
 """The booted machines cannot download, so they have the dependencies, but not lvskeeper."""
 CLIENT = "192.0.2.100"
-ADDRESSES = "192.0.2.2", "192.0.2.3"
 DEPLOY = """nft "table ip down { chain in { type filter hook input priority 0;
 ip daddr $1 meta l4proto tcp reject with tcp reset; }; }"
 sleep $2
@@ -53,7 +53,6 @@ DOWNTIMES = {"web1": 135, "web2": 3}
 VISITS, CALM_VISITS = 0.1, 0.5
 """Seconds between requests, while roles move and while none does. An emulated master has no
 processor time for more, beside Ansible."""
-FIRING = 'ALERTS{alertstate="firing"}'
 PROMETHEUS = f"""
 global: {{scrape_interval: 15s, scrape_timeout: 15s, evaluation_interval: 5s}}
 rule_files: [{ROOT}/packaging/monitoring/lvskeeper.rules.yml]
@@ -133,18 +132,17 @@ class Pair:
     """The time up to which an earlier test has judged the alerts."""
 
     @contextlib.contextmanager
-    def serving(self, interval, broken=None):
-        """No request may fail meanwhile. Only a *broken* director may raise an alert: a warning."""
+    def serving(self, interval):
+        """No request may fail meanwhile, and no alert may have fired."""
         with visitors(self.network, interval) as results:
             yield
         wait_until(lambda: len(self.ansible.ask("lvskeeper_info")) == 2, "no scrape", pause=1)
-        wait_until(lambda: not self.ansible.ask(FIRING), "an alert does not end", pause=1)
         began, self.judged_until = self.judged_until, time.monotonic()
-        alerts = self.ansible.ask(f"max_over_time({FIRING}[{self.judged_until - began:.0f}s])")
+        window = f"{math.ceil(self.judged_until - began) + 1}s"
+        alerts = self.ansible.ask(f'max_over_time(ALERTS{{alertstate="firing"}}[{window}])')
         sys.stdout.write(f"{len(results)} requests; alerts: {alerts}\n")
         assert set(results) == set(SERVERS.values())
-        excused = {"severity": "warning", "instance": f"{broken}:9650"}
-        assert [alert for alert in alerts if not excused.items() <= alert.items()] == []
+        assert alerts == []
 
     @contextlib.contextmanager
     def keeping_connections(self):
@@ -188,9 +186,7 @@ def test_a_bad_file_never_reaches_the_master(pair, name, right, wrong, why):
     ansible = pair.ansible
     backup, master = sorted(pair.machines, key=is_master)
     before = master.run(f"cat {FILE}")
-    # In emulation, the service is down there for long enough to fire its alert.
-    broken = ADDRESSES[pair.machines.index(backup)] if name.endswith(".j2") else None
-    with pair.serving(CALM_VISITS, broken), pair.keeping_connections():
+    with pair.serving(CALM_VISITS), pair.keeping_connections():
         ansible.edit(name, right, wrong)
         ansible.edit("lvskeeper.conf.j2", "# Ansible", "#  Ansible")
         output, _ = ansible.run("change.yml", status=2)
