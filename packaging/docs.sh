@@ -12,7 +12,8 @@ for page in packaging/man/*.[58]; do
     put "$page" "$place"
     gzip -9nf "$stage$place"
 done
-cat packaging/copyright LICENSE | put /dev/stdin $doc/copyright
+put packaging/copyright $doc/copyright
+cat LICENSE >>"$stage$doc/copyright"
 put packaging/systemd/script-users.conf $doc/script-users.conf
 for file in README.md CONTRIBUTING.md $(find docs -type f) packaging/monitoring/*; do
     put "$file" "$doc/$file"
