@@ -4,6 +4,7 @@ import ast
 import asyncio
 import contextlib
 import os
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -46,7 +47,9 @@ async def tracked_file(folder):
 
 
 def start_conntrackd(folder):
-    os.waitpid(conntrackd.start(Path("/dev/null"), folder / "conntrackd.log"), 0)
+    pid = conntrackd.start(Path("/dev/null"), folder / "conntrackd.log")
+    os.kill(pid, signal.SIGKILL)  # an empty file is valid, so it may not end by itself
+    os.waitpid(pid, 0)
 
 
 PLACES = {
