@@ -7,7 +7,7 @@ from typing import Final
 from lvskeeper import __version__
 from lvskeeper.cli.client import Client
 from lvskeeper.errors import OperatorError
-from lvskeeper.observe.views.snapshot import FilesView, Snapshot
+from lvskeeper.observe.views.snapshot import ROLLED_BACK, FilesView, Snapshot
 
 MAX_NAMED: Final = 3
 
@@ -24,5 +24,12 @@ def outdated(client: Client, snapshot: Snapshot) -> Iterator[tuple[str, str]]:
             names = ", ".join(changed[:MAX_NAMED])
             if more > 0:
                 names += f" and {more} more"
-            step = "check" if snapshot.daemon.reload_result == "refused" else "reload"
-            yield f"the running configuration differs from {names} on the disk", f"lvskeeper {step}"
+            text = f"the running configuration differs from {names} on the disk"
+            if snapshot.daemon.reload_result == "refused":
+                yield text, "lvskeeper check"
+            elif snapshot.daemon.last_reload == ROLLED_BACK:
+                # A plain reload would apply the same change, without a way back.
+                text += ", because the last reload was rolled back; restore or correct that first"
+                yield text, "lvskeeper reload --confirm 60s"
+            else:
+                yield text, "lvskeeper reload"

@@ -99,3 +99,18 @@ def test_status_and_doctor_say_what_differs_from_the_disk(laboratory, tmp_path: 
         assert [*outdated(client, older)] == [
             (f"version 0.0.9 runs, but {__version__} is installed", "lvskeeper restart")
         ]
+
+
+@pytest.mark.root
+def test_after_a_rollback_status_does_not_advise_a_plain_reload(laboratory, tmp_path: Path) -> None:
+    file, run_dir = tmp_path / "main.conf", tmp_path / "run"
+    file.write_text(ROUTER)
+    with Daemon(laboratory.director, file, run_dir) as daemon:
+        daemon.start()
+        file.write_text(ROUTER.replace("192.0.2.100", "192.0.2.101"))
+        assert command("reload", "--no-wait", "--confirm", "1s", "--run-dir", run_dir).status == 0
+        wait_until(lambda: Client(run_dir).snapshot().daemon.last_reload == "rolled back")
+        assert (
+            f"differs from {file} on the disk, because the last reload was rolled back; "
+            "restore or correct that first: run `lvskeeper reload --confirm 60s`\n"
+        ) in command("status", "--run-dir", run_dir).out

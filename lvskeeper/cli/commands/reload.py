@@ -93,7 +93,7 @@ def _print(view: ReloadView, *, refused: bool, waits: bool) -> None:
         print(f"the peers need the same {keywords}: while that differs, two directors are master")
     if view.confirm_within is not None:
         within = format_duration(view.confirm_within)
-        print(f"rolled back in {within} unless confirmed: lvskeeper confirm")
+        print(f"will be rolled back in {within} unless confirmed: lvskeeper confirm")
     if view.refused:
         changes = format_count(view.refused, "change")
         print(f"lvskeeper reload: {changes} failed; lvskeeper tries again", file=sys.stderr)

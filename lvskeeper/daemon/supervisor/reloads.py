@@ -18,7 +18,13 @@ from lvskeeper.daemon.ipc.requests import RequestError
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import operator as order_events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.views.snapshot import APPLIED, APPLIED_IN_PART, MAX_LINES, ReloadView
+from lvskeeper.observe.views.snapshot import (
+    APPLIED,
+    APPLIED_IN_PART,
+    MAX_LINES,
+    ROLLED_BACK,
+    ReloadView,
+)
 from lvskeeper.units import format_count, format_duration
 
 MAX_WAITING: Final = 16
@@ -189,7 +195,7 @@ def success(order: ReloadOrder, loaded: Loaded, answer: Applied, took: float) ->
     done = APPLIED_IN_PART if answer.refused else APPLIED
     return ReloadView(
         applied=True,
-        message="rolled back" if order.rollback else done,
+        message=ROLLED_BACK if order.rollback else done,
         operations=answer.operations,
         refused=answer.refused,
         virtual_servers=answer.virtual_servers,

@@ -201,7 +201,7 @@ class ReloadView(msgspec.Struct, frozen=True):
 
 
 MAX_LINES: Final = 100
-APPLIED, APPLIED_IN_PART = "applied and verified", "applied in part"
+APPLIED, APPLIED_IN_PART, ROLLED_BACK = "applied and verified", "applied in part", "rolled back"
 
 RELOAD_RESULTS: Final = ("applied", "partial", "lost", "refused", "failed")
 """applied: everything is active. partial: the kernel refused a part. lost: something is no longer
