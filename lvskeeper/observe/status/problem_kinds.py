@@ -81,7 +81,8 @@ class ProblemKind(_Facts, Enum):
     ADVERTS_REJECTED = Cost.RISK, "The directors cannot agree on one master.", _RETRIES, "", True
     ADVERTS_BLOCKED = Cost.RISK, "A second director may become master.", _RETRIES, "", True
     PEER_FIREWALL = (
-        Cost.RISK, "A fail-over may fail, cut connections, or give two masters.", _RETRIES, "", True,
+        Cost.RISK, "A fail-over may fail, cut connections, or give two masters.",
+        _RETRIES, "", True,
     )  # fmt: skip
     ADDRESSES_DIFFER = (
         Cost.RISK, "After a fail-over, no director has these addresses.",
@@ -169,7 +170,7 @@ class ProblemKind(_Facts, Enum):
     )  # fmt: skip
     SYNC_CUTS = (
         Cost.RISK, "Clients are served, but must connect again after a fail-over.",
-        "Run `lvskeeper status sync -o wide` on each director.", "StateNotCarried",
+        "Run `lvskeeper status sync -o wide` on each director." + TO_DOCTOR, "StateNotCarried",
     )  # fmt: skip
 
     KERNEL_REFUSES = Cost.RISK, _MAY_FAIL, _RETRIES, "SettingRefused", True
