@@ -317,7 +317,9 @@ def test_a_local_diversion_refuses_the_switch_and_leaves_dpkg_in_order(box):
 def test_commands_speak_for_the_unit_in_use(box):
     switched(box)
     box.write("/root/check", "#!/bin/sh\n", 0o700)
-    box.write(KEEPALIVED, "global_defs {\n script_user root\n}\n" + TRACKING % "/root/check")
+    # The repeated line gets a warning; without one, `keepalived -t` prints nothing
+    settings = "global_defs {\n script_user root\n router_id a\n router_id b\n}\n"
+    box.write(KEEPALIVED, settings + TRACKING % "/root/check")
     differs = f"the running configuration differs from {KEEPALIVED} on the disk"
     assert differs in box.run("lvskeeper status")
     for words in (
