@@ -258,7 +258,7 @@ def test_only_ipvs_is_in_its_namespace(machine: Machine) -> None:
         planned = machine.command("plan", *here, machine.file)
         assert "the kernel is as configured" in planned.stdout
         doctor = machine.command("doctor", *here, "--listen", 0, "-f", machine.file)
-        assert "ip route add 198.51.100.11" in doctor.stdout, "only inside there is no route"
+        assert "no route to real server 198.51.100.11" in doctor.stdout, "the route is outside"
 
         daemon.kill()
         daemon.wait(LIMIT)
