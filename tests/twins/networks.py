@@ -263,7 +263,8 @@ def _start(case: Case, director: Director, routers: Routers) -> None:
     if director.program == "lvskeeper" and not case.has_bfd:
         routers.start(director.host, file, director.folder)
         return
-    words = ["keepalived", "-n", "-l"]
+    # keepalived can send SIGKILL to its whole process group, which must not include the test
+    words = ["setsid", "keepalived", "-n", "-l"]
     if director.program == "lvskeeper":
         words = [sys.executable, "-m", "lvskeeper", "run", "--compat", "keepalived", "--log-format",
                  "json", "--run-dir", str(director.folder / "run")]  # fmt: skip
