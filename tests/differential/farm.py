@@ -183,9 +183,9 @@ async def _say(
 
 
 def _reset(writer: asyncio.StreamWriter) -> None:
-    """Close the connection by a reset."""
-    sock = writer.get_extra_info("socket")
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    """Close the connection by a reset, unless the client has closed it."""
+    if sock := writer.get_extra_info("socket"):
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     writer.transport.abort()
 
 

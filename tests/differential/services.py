@@ -57,6 +57,20 @@ class Service:
         return not re.search(r"^  weight [1-9]", self.text, re.MULTILINE)
 
     @property
+    def has_hysteresis(self) -> bool:
+        """Whether an earlier state of its quorum may last."""
+        return " hysteresis " in self.text
+
+    def unchanged(self, change: int) -> list[str]:
+        """Return the real servers that keep their behaviour in the change with this number.
+
+        With a hysteresis, the result of two changes would depend on which probe comes first.
+        """
+        servers = list(self.servers)
+        del servers[change % len(servers)]
+        return servers if self.has_hysteresis else []
+
+    @property
     def endpoint(self) -> str:
         """Its address and port."""
         return f"{self.address}:80"

@@ -1,6 +1,7 @@
 """Runs keepalived and lvskeeper on the same real servers, and compares their tables."""
 
 import json
+import select
 import signal
 import subprocess
 import sys
@@ -50,8 +51,7 @@ class Difference:
     @property
     def explained(self) -> bool:
         """Whether the documentation explains it."""
-        # With a hysteresis, an earlier state of the quorum may last
-        earlier = " hysteresis " in self.service.text
+        earlier = self.service.has_hysteresis
         return self.service.is_weightless or any(
             is_explained(
                 self.service.servers[address], behaviours[:number], self.service.text_of(address)
@@ -77,6 +77,7 @@ class Twins:
         self._maker: Final = maker
         self._record: Final = site.folder / "record"
         self._behaviours: dict[str, list[str]] = {address: [] for address in site.kinds}
+        self._changes = 0
         self.lvskeeper: Table = {}
         files = [f"{site.folder}/kinds.json", f"{site.folder}/both.pem"]
         self._farm = space.popen(
@@ -99,6 +100,8 @@ class Twins:
             env=PATH,
         )
         stack.callback(_end, self._director)
+        # Its imports have no real-time priority, and can take a minute beside other jobs
+        select.select([self._director.stdout], [], [])
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self) -> None:
@@ -108,12 +111,18 @@ class Twins:
             self.lvskeeper[service] = servers
 
     def change(self, *, all_well: bool = False) -> None:
-        """Let every real server choose another behaviour, or be well."""
+        """Let the real servers choose another behaviour, or be well."""
         orders, routes = {}, []
+        self._changes += 1
+        unchanged = {
+            server for service in self._site.services for server in service.unchanged(self._changes)
+        }
         for address, kind in self._site.kinds.items():
             behaviour = LOCAL[kind][0] if kind in LOCAL else "ok"
             if not all_well:
                 behaviour = self._maker.behaviour(kind)
+                if address in unchanged:
+                    behaviour = self._behaviours[address][-1]
             self._behaviours[address].append(behaviour)
             if kind == "PING":
                 way = "local" if behaviour == "ok" else behaviour
