@@ -1,7 +1,8 @@
 """One file for all nodes of a cluster: what each reads, and what two of them must not share."""
 
 import pytest
-from support.config.memory_files import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles
+from support.config.memory_host import MemoryHost
 from support.paths import ROOT
 
 from lvskeeper.config.diagnostics.codes import Code

@@ -4,7 +4,8 @@ import os
 
 import pytest
 from msgspec.structs import replace
-from support.config.memory_files import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles
+from support.config.memory_host import MemoryHost
 from support.paths import GOLDEN
 
 from lvskeeper.config.diagnostics.codes import Code

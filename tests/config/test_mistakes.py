@@ -3,7 +3,8 @@
 from ipaddress import IPv4Network
 
 import pytest
-from support.config.memory_files import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles
+from support.config.memory_host import MemoryHost
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import Loaded, load

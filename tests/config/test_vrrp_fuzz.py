@@ -3,7 +3,8 @@
 from hypothesis import example, given
 from hypothesis import strategies as st
 from support.config.definitions import with_definitions
-from support.config.memory_files import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles
+from support.config.memory_host import MemoryHost
 
 from lvskeeper.config.keywords.table import BLOCKS, ROOT
 from lvskeeper.config.keywords.vrrp import GLOBALS, ROOT_NAMES, TABLES

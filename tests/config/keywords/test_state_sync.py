@@ -4,7 +4,8 @@ from ipaddress import IPv4Network
 from typing import Final
 
 import pytest
-from support.config.memory_files import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles
+from support.config.memory_host import MemoryHost
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.keywords.state_sync import SOCKET

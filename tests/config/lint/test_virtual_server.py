@@ -1,7 +1,8 @@
 """What keeps clients of a healthy virtual server from an answer, as `check` finds it."""
 
 import pytest
-from support.config.memory_files import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles
+from support.config.memory_host import MemoryHost
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import load

@@ -3,7 +3,8 @@
 from pathlib import Path
 
 import pytest
-from support.config.memory_files import MemoryFiles, MemoryHost
+from support.config.memory_files import MemoryFiles
+from support.config.memory_host import MemoryHost
 
 from lvskeeper.cli.main import main
 from lvskeeper.config.diagnostics.codes import Code

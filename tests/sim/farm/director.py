@@ -7,6 +7,7 @@ import asyncio
 import time
 from collections import Counter
 from functools import cache, partial
+from inspect import signature
 from types import SimpleNamespace
 from typing import NamedTuple
 
@@ -126,7 +127,9 @@ async def _serve(story, spec, service, network):
     virtuals = VirtualServers(emit, DirectorNotifier(emit, print))
     health = health_loop.HealthLoop(on_health, print, emit)
     director = SimpleNamespace(emit=emit, client=service)
-    watcher = handshakes.Handshakes(director, virtuals, health, flush, lambda _: None)
+    arguments = director, virtuals, health, flush, lambda _: None
+    # test_farm.py also plays a release that takes fewer
+    watcher = handshakes.Handshakes(*arguments[: len(signature(handshakes.Handshakes).parameters)])
     await virtuals.adopt(spec, service, {})
     await health.replace(virtuals.pools)
     await virtuals.want(virtuals, service)
