@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import count, pairwise
 from typing import IO, Final, Self
 
 import pytest
@@ -29,6 +29,8 @@ EXPLAINED: Final = 60.0
 """Seconds until it has explained a connection."""
 TURN: Final = 0.2
 """Seconds between two looks whether the client may stop."""
+CLIENT_PORTS: Final = count(20_000)
+"""A connection's sentence is found by its port, and the kernel could choose a port again."""
 
 
 @dataclass
@@ -113,6 +115,7 @@ def connection(
     kind = socket.SOCK_DGRAM if udp else socket.SOCK_STREAM
     with inside(client.name, lambda: socket.socket(family, kind)) as endpoint:
         endpoint.setblocking(False)
+        endpoint.bind(("", next(CLIENT_PORTS)))
         endpoint.connect_ex((vip, port))
         over = threading.Event()
 
