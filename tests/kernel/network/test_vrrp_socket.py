@@ -18,7 +18,7 @@ from support.vrrp.two_hosts import (
     THERE6,
     THERE_LINK,
     inside,
-    prepare_device,
+    join,
     receive_packets,
     two_hosts,
 )
@@ -329,9 +329,7 @@ def test_an_interface_that_vanishes_is_named_and_opened_again(
     with pytest.raises(InterfaceGoneError):
         signed.send(encode_signed(advert(2), HERE4, GROUP4, secret=b"x", sequence=1))
     assert receiver.drain() == []
-    here.ip(f"link add {DEVICE} type veth peer {DEVICE} netns {there.name}")
-    prepare_device(here, 1)
-    prepare_device(there, 2)
+    join(here, there)
     sender, again = ends(4)
     sender.send(data, HERE4, GROUP4)
     assert one(again).vrid == 51

@@ -28,17 +28,22 @@ def two_hosts() -> Iterator[tuple[Namespace, Namespace]]:
     names = (here.name, there.name)
     try:
         netns.run_ip(batch=[f"netns add {name}" for name in names])
-        netns.run_ip(
-            batch=[f"link add {DEVICE} netns {names[0]} type veth peer {DEVICE} netns {names[1]}"]
-        )
-        for number, host in enumerate((here, there), 1):
-            prepare_device(host, number)
-        _wait_for_carrier(here)
+        join(here, there)
         yield here, there
     finally:
         netns.delete(names)
         here.reap()
         there.reap()
+
+
+def join(here: Namespace, there: Namespace) -> None:
+    """Give both hosts an eth0 on one link, and return when it carries packets."""
+    here.ip(f"link add {DEVICE} type veth peer {DEVICE} netns {there.name}")
+    for number, host in enumerate((here, there), 1):
+        prepare_device(host, number)
+    # The kernel drops what a device sends until it has noticed the carrier, up to a second later
+    show = ["ip", "link", "show", DEVICE]
+    wait_until(lambda: all("state UP" in host.run(show).stdout for host in (here, there)))
 
 
 def prepare_device(host: Namespace, number: int) -> None:
@@ -52,11 +57,6 @@ def prepare_device(host: Namespace, number: int) -> None:
         f"addr add 2001:db8::{number}/64 dev {DEVICE} nodad",
         f"addr add fe80::{number}/64 dev {DEVICE} nodad",
     )
-
-
-def _wait_for_carrier(host: Namespace) -> None:
-    show = ["ip", "link", "show", DEVICE]
-    wait_until(lambda: "LOWER_UP" in host.run(show).stdout, "no carrier")
 
 
 @contextmanager
