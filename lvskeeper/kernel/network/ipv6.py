@@ -13,5 +13,7 @@ def has_ipv6(device: str) -> bool:
     """
     try:
         return (ROOT / device / "disable_ipv6").read_bytes().strip() == b"0"
-    except OSError:
+    except FileNotFoundError:
         return False
+    except OSError:  # such as no free descriptor, for which a master must not resign
+        return True

@@ -246,7 +246,7 @@ def test_a_backup_follows_and_replaces_its_master_during_a_shortage(pair, shorta
         assert f" {VIP}/" in two.host.run(["ip", "-o", "address"]).stdout
         one.host.ip("link set eth0 up")
         wait_for_adverts(one, 3)
-    assert not two.daemon.events("vrrp_announce_failed", "role_died")
+    assert not two.daemon.events("vrrp_announce_failed", "vrrp_impaired", "role_died")
 
 
 @pytest.mark.ipvs
