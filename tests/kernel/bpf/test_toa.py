@@ -132,8 +132,9 @@ class HashServer(socketserver.ThreadingTCPServer):
 
 
 def multipath():
-    """Return the protocol, or ordinary TCP where the kernel does not have it."""
-    return MULTIPATH if Path("/proc/sys/net/mptcp").exists() else 0
+    """Return the protocol, or ordinary TCP where the current network namespace does not have it."""
+    switch = Path("/proc/sys/net/mptcp/enabled")
+    return MULTIPATH if switch.exists() and int(switch.read_text()) else 0
 
 
 @pytest.fixture(
@@ -264,11 +265,13 @@ def test_payloads_arrive_intact_with_any_offload(network, vip, client, director)
     assert checksum_errors(network) == 0
 
 
-@pytest.mark.skipif(not multipath(), reason="this kernel has no Multipath TCP")
 @pytest.mark.parametrize(("vip", "own"), [(VIP4, False), (VIP6, True)])
 @pytest.mark.usefixtures("programs")
 def test_multipath_connections_are_intact(network, vip, own):
     """With IPv6 the option takes the place of Multipath TCP's, which becomes ordinary TCP."""
+    with network.inside(CLIENT):
+        if not multipath():
+            pytest.skip("this kernel has no Multipath TCP, or has it switched off")
     for size in (1, 1448, 200_001):
         with network.inside(CLIENT):
             connection = socket.socket(family_of(vip), socket.SOCK_STREAM, MULTIPATH)
