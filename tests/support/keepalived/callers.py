@@ -353,6 +353,7 @@ def syslog():
 @shared
 def early_signal():
     """kube-keepalived-vip, k0s and OpenShift send signals as soon as the process exists."""
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)  # under nohup the process would seem safe at once
     process = spawn("-n")
     while not is_safe_from(process, signal.SIGHUP):
         assert process.poll() is None
