@@ -134,6 +134,19 @@ def test_a_healthy_pair_accepts_a_handover(weight):
     assert play(Setup(weight=weight), "handover@a").result is True
 
 
+def test_a_handover_judges_what_the_peer_serves_now():
+    async def work(site):
+        await site.start()
+        master, backup = site.machines
+        master.virtual_servers = ("tcp 192.0.2.10:80",)
+        before = await master.hand_over()
+        backup.virtual_servers = master.virtual_servers
+        await site.run(0.01)
+        return before, await master.hand_over()
+
+    assert simulate(Setup(), work) == (False, True)
+
+
 def test_a_pair_sends_no_question_while_all_is_well():
     async def work(site):
         await site.start()

@@ -175,7 +175,8 @@ class ReconcilingDaemon(Daemon):
 
     def _to_supervisor(self, message):
         if isinstance(message, self.code.channel.NeedReadiness):
-            self._loop.call_soon(self._reconciler.on_director, self.code.channel.Readiness())
+            readiness = self.code.channel.Readiness(self.machine.virtual_servers)
+            self._loop.call_soon(self._reconciler.on_director, readiness)
 
     def _send_heartbeat(self, shortage):
         channel = self.code.channel

@@ -20,6 +20,7 @@ class Machine:
         self.setup = setup.plain if self.plain else setup
         self.on = self.healthy = self.knows_neighbours = self.has_source = True
         self.shortage = ""
+        self.virtual_servers = ()
         self.daemon = self.saved = self.left_at = None
         self.holds = set()
         self.takeovers, self.events = [], []

@@ -25,8 +25,8 @@ MORE_ANSWERS_DELAY: Final = 0.02
 """Seconds after the first answers in which a third director can answer, too."""
 STOP_ANSWER_TIMEOUT: Final = 0.15
 """Seconds that a stop waits for a peer's answer. Other programs give none."""
-READINESS_CACHE_TIMEOUT: Final = 0.2
-"""Seconds for which questions of peers share an answer of the IPVS process."""
+READINESS_INTERVAL: Final = 0.2
+"""Least seconds between two requests to the IPVS process, however often the peers ask."""
 
 
 @final
@@ -37,9 +37,8 @@ class PeerQuestions(Component):
         super().__init__(shared)
         self._send: Final = shared.send
         self._news: Final = asyncio.Event()
-        self._served, self._served_at = Readiness(), -inf
-        self._is_fetching = False
-        self._reuse: asyncio.Handle | None = None
+        self._fetched_at = -inf
+        self._fetch: asyncio.Handle | None = None
 
     @override
     def on_peer_message(self, key: InstanceKey, message: wire.PeerMessage, source: Address) -> None:
@@ -50,24 +49,19 @@ class PeerQuestions(Component):
 
     @override
     def on_election(self, effect: out.Effect) -> None:
-        if not isinstance(effect, out.NeedServices) or self._is_fetching:
-            return
-        self._is_fetching = True
-        if self._loop.time() - self._served_at < READINESS_CACHE_TIMEOUT:
-            self._reuse = self._loop.call_soon(self._pass_on_services)
-        else:
-            self._send(NeedReadiness())  # the supervisor always answers
+        if isinstance(effect, out.NeedServices) and self._fetch is None:
+            # The last answer may be older than a reload. The supervisor always answers.
+            when = max(self._loop.time(), self._fetched_at + READINESS_INTERVAL)
+            self._fetch = self._loop.call_at(when, self._send, NeedReadiness())
 
     @override
     def on_director(self, message: DirectorMessage) -> None:
-        if isinstance(message, Readiness) and self._is_fetching:
-            self._served, self._served_at = message, self._loop.time()
-            self._pass_on_services()
-
-    def _pass_on_services(self) -> None:
-        self._is_fetching, own = False, self._served
+        if not isinstance(message, Readiness) or self._fetch is None:
+            return
+        self._fetch, self._fetched_at = None, self._loop.time()
         with self._driver.turn() as now:
-            self._driver.execute(self._election.on_services(own.served, own.problem, now), now)
+            effects = self._election.on_services(message.served, message.problem, now)
+            self._driver.execute(effects, now)
         self._news.set()
 
     @override
@@ -82,8 +76,8 @@ class PeerQuestions(Component):
 
     @override
     def close(self) -> None:
-        if self._reuse is not None:
-            self._reuse.cancel()
+        if self._fetch is not None:
+            self._fetch.cancel()
 
     async def doubts(self, keys: Collection[InstanceKey]) -> list[Doubt]:
         """Return what speaks against a handover of *keys*.
