@@ -21,6 +21,8 @@ STAY: Final = 4
 READ_SIZE: Final = 1 << 20
 MAX_WAITING: Final = 4 << 20
 """Most bytes that wait for a slow disk. Further events appear only in the log."""
+RETRY_INTERVAL: Final = 5.0
+"""Seconds until the last event is written again, so that the problem ends without a new event."""
 STOP_TIMEOUT: Final = 2.0
 """Seconds allowed for writing the last events at a stop."""
 
@@ -36,11 +38,16 @@ class EventWriter:
         self._waiting = bytearray()
         self._writing: asyncio.Task[None] | None = None
         self._closing = asyncio.Event()
+        self._last = b""
+        self._retry: asyncio.Handle | None = None
 
     def write(self, line: bytes) -> None:
         """Store *line* soon."""
         if len(self._waiting) < MAX_WAITING and not self._closing.is_set():
             self._waiting += line
+            self._last = line
+            if self._retry is not None:
+                self._retry.cancel()
             if self._writing is None or self._writing.done():
                 self._writing = asyncio.create_task(self._write_all())
 
@@ -60,6 +67,10 @@ class EventWriter:
                     return
             if self._waiting:
                 await self._pause()
+        if self.problem:
+            self._retry = asyncio.get_running_loop().call_later(
+                RETRY_INTERVAL, self.write, self._last
+            )
 
     async def _write_burst(self) -> None:
         child = fork_child("events", self._store)

@@ -72,3 +72,18 @@ async def test_a_killed_process_is_replaced_for_the_next_event(tmp_path, childre
     writer.write(b"second\n")
     await until(lambda: stored(tmp_path) == b"first\nsecond\n")
     await writer.close()
+
+
+async def test_the_problem_ends_with_its_cause_although_no_event_follows(
+    tmp_path, children, monkeypatch
+):
+    monkeypatch.setattr(event_writer, "RETRY_INTERVAL", 0.01)
+    writer = EventWriter(folder := tmp_path / "missing")
+    writer.write(b"first\n")
+    writer.write(b"last\n")
+    await until(lambda: writer.problem)
+    folder.mkdir()
+    await until(lambda: not writer.problem)
+    await writer.close()
+    assert stored(folder) == b"last\n"
+    assert has_ended(children[-1])
