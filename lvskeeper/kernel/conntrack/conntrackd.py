@@ -12,7 +12,13 @@ from pathlib import Path
 from struct import Struct, pack
 from typing import Final, final
 
-from lvskeeper.core.sync.transfer.conntrackd import Figures, Request, parse_figures, takes_path
+from lvskeeper.core.sync.transfer.conntrackd import (
+    PROTOCOLS,
+    Figures,
+    Request,
+    parse_figures,
+    takes_path,
+)
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.programs import find_program, start_program
 from lvskeeper.kernel.system.safe_paths import open_file
@@ -120,6 +126,19 @@ def start(config: Path, log: Path) -> int:
     except OSError as error:
         message = f"cannot start {program}: {error.strerror}"
         raise OperatorError(message, status=ExitStatus.KERNEL) from error
+
+
+def filtered_protocols() -> tuple[str, ...]:
+    """Return the protocols for conntrackd's filter; none if /etc/protocols lacks one.
+
+    conntrackd takes only names. If it knows none of them, it drops every entry of a listing.
+    """
+    try:
+        for name in PROTOCOLS:
+            socket.getprotobyname(name)
+    except OSError:
+        return ()
+    return PROTOCOLS
 
 
 def ended(process: int) -> bool:

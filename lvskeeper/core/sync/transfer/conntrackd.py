@@ -20,7 +20,7 @@ The formats are from conntrack-tools 1.4.7: conntrackd.conf(5), and the output o
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import Enum, IntEnum
 from typing import Final, final
 
@@ -31,6 +31,7 @@ from lvskeeper.core.sync.transfer.hiding import OVERRUN_LISTING_DELAY
 from lvskeeper.units import Address, format_address
 
 DEFAULT_PORT: Final = 3780
+PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 TCP_STATES: Final = "ESTABLISHED FIN_WAIT CLOSE_WAIT LAST_ACK TIME_WAIT CLOSED"
 RESEND_QUEUE: Final = 131_072
 """The smallest queue for messages that the peer has not confirmed: conntrackd's default."""
@@ -112,7 +113,9 @@ def takes_path(path: str) -> bool:
     return re.search(r'[\s"]', path) is None
 
 
-def _filters(link: Link, role: Mode, own: Iterable[Address]) -> tuple[str, ...]:
+def _filters(
+    link: Link, role: Mode, own: Iterable[Address], protocols: Sequence[str]
+) -> tuple[str, ...]:
     """Return the filters for protocols and addresses."""
     if role is Mode.BACKUP:
         # No connection has these addresses (RFC 7600, RFC 6666). A filter for an unused protocol
@@ -121,7 +124,7 @@ def _filters(link: Link, role: Mode, own: Iterable[Address]) -> tuple[str, ...]:
     peer = () if link.peer is None else (link.peer,)
     ignored = [_LOOPBACK[4], _LOOPBACK[16], *map(format_address, (link.address, *peer, *own))]
     return (
-        "Protocol Accept {\nTCP\nUDP\nSCTP\n}",
+        *(("Protocol Accept {", *protocols, "}") if protocols else ()),
         "Address Ignore {",
         *(f"{_version(text)}_address {text}" for text in dict.fromkeys(ignored)),
         "}",
@@ -136,11 +139,13 @@ def render(
     own: Iterable[Address] = (),
     *,
     hides: bool = False,
+    protocols: Sequence[str] = PROTOCOLS,
 ) -> str:
     """Return conntrackd.conf for a machine whose ``nf_conntrack_max`` is *limit*.
 
     It leaves out connections from or to the *own* addresses, which must be neither VIPs nor real
-    servers. With *hides*, the table may have hidden connections.
+    servers. With *hides*, the table may have hidden connections. Without *protocols*, it
+    copies all.
     """
     paths = paths.for_file
     family = "IPv4" if len(link.address) == 4 else "IPv6"
@@ -170,7 +175,7 @@ def render(
             # conntrackd's default, 99, would have priority over VRRP.
             "Scheduler {\nType RR\nPriority 1\n}",
             "Filter From Kernelspace {",
-            *_filters(link, role, own),
+            *_filters(link, role, own, protocols),
             f"State Accept {{\n{TCP_STATES} for TCP\n}}",
             "}",
             "}",

@@ -153,8 +153,15 @@ class ConntrackdProcess:
         write_whole(self._config, os.fsencode(self._text(spec, mode)), mode=0o644)
 
     def _text(self, spec: StateSyncSpec, mode: Mode) -> str:
-        hides = bool(spec.copy_after)
-        return render(link_of(spec), self._paths, entry_limit(), mode, self.left_out, hides=hides)
+        return render(
+            link_of(spec),
+            self._paths,
+            entry_limit(),
+            mode,
+            self.left_out,
+            hides=bool(spec.copy_after),
+            protocols=kernel.filtered_protocols(),
+        )
 
     async def _kill_stuck(self) -> None:
         """Kill a conntrackd that has not answered for too long; it would not end by itself."""

@@ -781,6 +781,36 @@ def test_the_daemon_runs_it_and_a_killed_director_takes_it_along(pair: Pair) -> 
         daemon.wait(LIMIT)
 
 
+def test_older_connections_are_copied_on_a_machine_without_protocol_names(pair):
+    file = pair.folder / "a.conf"
+    file.write_text(
+        CONFIG.replace("virtual_router_id", "version 3\nadvert_int 0.1\nvirtual_router_id")
+    )
+    add_entries(pair, "a", 3)
+    hide = '! test -e /etc/protocols || mount --bind /dev/null /etc/protocols; exec "$@"'
+    command = ["unshare", "--mount", "sh", "-ec", hide, "sh", sys.executable, "-m", "lvskeeper"]
+    command += ["run", "-f", str(file), "--run-dir", str(pair.folder / "run")]
+
+    async def work():
+        backup = Side(pair, "b")
+        backup.keeper.follow_role(SyncRole(master=False))
+        try:
+            await until(lambda: pair.entries("b") == 3)
+            await backup.keeper.poll()
+            assert backup.view.refused == 0
+        finally:
+            await backup.stop()
+
+    with pair.inside("a"):
+        daemon = subprocess.Popen(command)
+    try:
+        with pair.inside("b"):
+            run(work())
+    finally:
+        daemon.terminate()
+        daemon.wait(LIMIT)
+
+
 async def ask_from(pair: Pair, own_port: int, port: int) -> None:
     """Make a whole connection from *own_port*, which leaves no socket at the client."""
     with pair.inside(CLIENT):
