@@ -120,7 +120,8 @@ class Demonstration:
         self.file.write_text(configuration(1, 1, 1))
         with self.daemon:
             self._start()
-            with self.traffic, LongLived(self.lab.client, VIP, 80) as survivor:
+            # The first connection reaches rs3; the second would end with rs2, which a step kills.
+            with LongLived(self.lab.client, VIP, 80) as survivor, self.traffic:
                 self._fullnat()
                 if self.place is not None:
                     self._toa(self.place)
