@@ -404,7 +404,12 @@ def main(names: Sequence[str]) -> int:
     if inside_vm():
         # The VM's kernel would start modprobe for each module, from a file system without a cache.
         subprocess.run(["modprobe", "--all", "--quiet", *MODULES], check=False)
-    acts = [ACTS[name](stage) for name in names]
+    try:
+        acts = [ACTS[name](stage) for name in names]
+    except TimeoutError as error:
+        stage.say(f"   the step timed out: {error}")
+        stage.close(held=False)
+        acts = [False]
     return ExitStatus.OK if stage.ended(held=all(acts)) else ExitStatus.ATTENTION
 
 
