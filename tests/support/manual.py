@@ -9,6 +9,7 @@ from support.paths import ROOT
 
 DOCS = ROOT / "docs"
 GENERATED = {"configuration.md", "diagnostics.md", "events.md", "metrics.md"}
+COUNT = re.compile(r"(?<!\S)[1-9]\d*(?!\S)")
 
 
 def page(name):
@@ -35,14 +36,21 @@ def configurations(text):
     return re.findall(r"(?ms)^```\n(\w[^\n]* \{.*?)^```", text)
 
 
-def assert_as_shown(name, run):
-    """Compare each session of a page with the result of ``run(*words)``."""
+def assert_as_shown(name, run, *, counts_vary=False):
+    """Compare each session of a page with the result of ``run(*words)``.
+
+    With *counts_vary*, all whole numbers above 0 are alike.
+    """
+
+    def alike(lines):
+        return [COUNT.sub("1", line) if counts_vary else line for line in lines]
+
     steps, wrong = steps_of(page(name)), []
     assert steps
     for step in steps:
         done = run(*shlex.split(step.command)[1:])
         printed = (done.stdout + done.stderr).splitlines()
-        if not is_as_shown(step.shown, printed):
+        if not is_as_shown(alike(step.shown), alike(printed)):
             wrong.append(differences(step, printed))
     assert not wrong, "\n".join([name, *wrong])
 
