@@ -843,6 +843,7 @@ def test_the_port_of_an_ended_connection_works_at_the_new_master(
             pair.run("b", "nft -f -", data=reused_ports.render())
             await ask_from(pair, 10_000, port)
             await until(lambda: pair.entries("b", ENDED))
+            await sides["a"].stop()  # as a second master, it would send the ended entry again
             pair.serve_by("b")
             sides["b"].keeper.follow_role(SyncRole(master=True))
             with pair.inside("b"), contextlib.closing(HoldSwitch()) as switch:
