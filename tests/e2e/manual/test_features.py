@@ -62,6 +62,7 @@ def test_redispatch(hosts, tmp_path):
         servers[1].kill()
         while not daemon.events("real_server_down"):
             assert single_requests.ask(hosts["client"], VIP, 80).server == "near1"
+        wait_until(lambda: SERVERS["near1"] in command("status", "lips").stdout, pause=1)
         for name in ("redispatch", "logs", "sizing"):
             assert_as_shown(f"guides/{name}", command, counts_vary=True)
 
