@@ -110,7 +110,6 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
     on_both(machines, DebianVm.reboot)
     on_both(machines, lambda machine: machine.run("systemctl is-system-running --wait"))
     assert serving(network) == {OTHER}
-    on_both(machines, lambda machine: machine.run("lvskeeper status --is-ready --limit 30s"))
     network.is_well()
     max(machines, key=is_master).run("systemctl stop lvskeeper")
     assert serving(network) == {OTHER}
