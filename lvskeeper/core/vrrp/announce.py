@@ -5,9 +5,13 @@ delay an advert. The router process calls it only when no instance is due, and o
 most ``SLICE`` announcements. All addresses of all instances are announced once before any is
 repeated. One rate limits all instances together; ``garp_interval`` and ``gna_interval`` set the
 time between the announcements of one interface.
+
+A master that is being replaced may still have the addresses. Its kernel would answer an ARP request
+from the virtual MAC that both share, and switches would send the clients back to it. So its
+successor begins with ARP replies there. Some routers ignore those, so requests always follow.
 """
 
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from heapq import heappop, heappush
 from math import inf
 from typing import Final, final
@@ -30,6 +34,8 @@ NEW_LINK_INTERVAL: Final = 1.0
 """Seconds. Refresh period on such a link."""
 BURST: Final = 256.0
 """Announcements that may be sent at once before the rate applies."""
+OVERLAP_TIMEOUT: Final = 1.0
+"""Seconds for which a replaced master may keep the addresses, unless its last advert comes."""
 
 
 @final
@@ -46,6 +52,8 @@ class Announcement(Struct, frozen=True):
 
     key: InstanceKey
     place: Place
+    is_reply: bool = False
+    """Whether to send an ARP reply instead of a request."""
 
 
 @final
@@ -62,6 +70,10 @@ class _Plan(Struct):
     later: tuple[float, int] | None = None
     """When to repeat the burst, and with how many rounds."""
     refresh_at: float = inf
+    replies: frozenset[Place] = frozenset()
+    """The places that get ARP replies in this burst."""
+    requests_at: float = inf
+    """When a round of requests follows the replies, unless another burst begins earlier."""
     ready: bool = False
     said: dict[Place, float] = field(default_factory=dict)
 
@@ -101,8 +113,13 @@ class Planner:
         places: Iterable[Place],
         occasion: Occasion,
         now: float,
+        *,
+        vmacs: Container[str] = (),
     ) -> None:
-        """Plan a burst for *occasion*; a burst in progress does not grow beyond one full burst."""
+        """Plan a burst for *occasion*; a burst in progress does not grow beyond one full burst.
+
+        *vmacs* are the interfaces that have the same MAC address on all routers.
+        """
         plan = self._plans.get(key)
         places = tuple(places)
         if plan is None or plan.places != places or plan.spec != spec:
@@ -118,6 +135,11 @@ class Planner:
             # The other master receives no adverts, so only announcements reveal this master to it.
             rounds, delay = max(1, spec.lower_prio_repeat), spec.lower_prio_delay
         _begin(plan, rounds)
+        if occasion is Occasion.SUCCESSION and rounds:
+            plan.replies = frozenset(
+                place for place in places if place.interface in vmacs and len(place.address) == 4
+            )
+            plan.requests_at = now + OVERLAP_TIMEOUT if plan.replies else inf
         if delay:
             at = plan.later[0] if plan.later else now + delay
             plan.later = (at, rounds)
@@ -166,7 +188,7 @@ class Planner:
                 continue
             self._say(plan, place, now)
             self._spent = max(self._spent, now) + 1 / self._rate
-            out.append(Announcement(key, place))
+            out.append(Announcement(key, place, place in plan.replies))
             self._go_on(key, plan)
         return out
 
@@ -180,6 +202,8 @@ class Planner:
         while (first := self._deadlines.first()) and first[0] <= now:
             key = first[1]
             plan = self._plans[key]
+            if plan.requests_at <= now:
+                _begin(plan, 1)
             if plan.later and plan.later[0] <= now:
                 _begin(plan, plan.later[1])
                 plan.later = None
@@ -191,7 +215,8 @@ class Planner:
     def _go_on(self, key: InstanceKey, plan: _Plan) -> None:
         """Queue *plan* if it has announcements to send; otherwise set its next deadline."""
         if not plan.rounds:
-            self._deadlines.set(key, min(plan.later[0] if plan.later else inf, plan.refresh_at))
+            repeat_at = plan.later[0] if plan.later else inf
+            self._deadlines.set(key, min(repeat_at, plan.refresh_at, plan.requests_at))
             return
         self._deadlines.set(key, inf)
         if not plan.ready:
@@ -214,6 +239,9 @@ class Planner:
 def _begin(plan: _Plan, rounds: int) -> None:
     if not plan.rounds:
         plan.done = plan.index = 0
+    if rounds and plan.replies:
+        # Begin the round again, so that each place gets a request.
+        plan.replies, plan.requests_at, plan.index = frozenset(), inf, 0
     plan.rounds = max(plan.rounds, rounds)
 
 

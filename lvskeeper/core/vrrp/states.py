@@ -136,6 +136,7 @@ class Occasion(Enum):
     """Why addresses are announced."""
 
     MASTER = "became master"
+    SUCCESSION = "replaced a master that may still have the addresses"
     LOWER_PRIORITY = "another router claimed the addresses"
     CONTENTION = "another master does not yield"
     STALL = "stood still for more than an advert interval"

@@ -104,6 +104,12 @@ class InstanceConfig(Struct, frozen=True):
     notifies: Notifies = field(default_factory=Notifies)
 
     @property
+    def virtual_macs(self) -> frozenset[str]:
+        """The devices whose MAC address the peers have too; an ipvlan has the machine's own."""
+        devices = (self.vmac, *(vmac for _, vmac in self.address_vmacs))
+        return frozenset(vmac.name for vmac in devices if vmac and vmac.mac)
+
+    @property
     def other_links(self) -> dict[str, str]:
         """The other devices that its addresses and routes need, each with the link to monitor.
 

@@ -4,7 +4,7 @@ import contextlib
 import errno
 import os
 import socket
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import Final, Self, final
 
@@ -96,10 +96,13 @@ class NeighbourAnnouncer:
         with contextlib.suppress(FileNotFoundError):  # a kernel without IPv6
             self._forwarding = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
 
-    def announce(self, addresses: Sequence[Address]) -> tuple[Unsent, ...]:
+    def announce(
+        self, addresses: Sequence[Address], replies: Container[Address] = ()
+    ) -> tuple[Unsent, ...]:
         """Announce *addresses* in order, without blocking; return those that were not sent.
 
-        Raises :class:`InterfaceGoneError` if the interface does not exist any more.
+        The addresses in *replies* get an ARP reply instead of a request. Raises
+        :class:`InterfaceGoneError` if the interface does not exist any more.
         """
         try:
             mac = self._socket.getsockname()[4]
@@ -113,7 +116,7 @@ class NeighbourAnnouncer:
             if len(address) == 16:
                 frame = unsolicited_advertisement(address, mac, router=router)
             else:
-                frame = gratuitous_arp(address, mac)
+                frame = gratuitous_arp(address, mac, reply=address in replies)
             try:
                 self._socket.send(frame)
             except OSError as error:

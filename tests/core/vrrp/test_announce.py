@@ -169,3 +169,59 @@ def test_any_course_ends_and_says_only_what_is_held(
         assert {said.key for said in planner.on_timer(now)} <= held
     assert planner.deadline() == inf
     assert all(planner.last(key, A) is not None for key in held)
+
+
+def succeed(spec: AnnounceSpec, *places: Place, occasion=Occasion.SUCCESSION) -> Planner:
+    planner = Planner()
+    planner.announce(KEY, spec, places, occasion, 100.0, vmacs={"eth0"})
+    return planner
+
+
+def kinds(planner: Planner, until: float, now: float = 100.0) -> list[tuple[float, str]]:
+    """Return the time and the kind of each announcement."""
+    found: list[tuple[float, str]] = []
+    while (at := planner.deadline()) <= until:
+        now = max(now, at)
+        due = planner.on_timer(now)
+        found += [(round(now - 100, 4), "reply" if each.is_reply else "request") for each in due]
+    return found
+
+
+@pytest.mark.parametrize(
+    ("spec", "expected"),
+    [
+        (AnnounceSpec(repeat=2, delay=5),
+         [(0, "reply"), (0, "reply"), (1, "request"), (5, "request"), (5, "request")]),
+        (AnnounceSpec(repeat=1, delay=0), [(0, "reply"), (1, "request")]),
+        (AnnounceSpec(repeat=1, delay=0.5), [(0, "reply"), (0.5, "request")]),
+        (AnnounceSpec(repeat=3, delay=0, garp_interval=0.75),
+         [(0, "reply"), (0.75, "reply"), (1.5, "request")]),
+        (AnnounceSpec(repeat=0, delay=0), []),
+    ],
+)  # fmt: skip
+def test_a_successor_begins_with_replies_and_requests_always_follow(spec, expected) -> None:
+    assert kinds(succeed(spec, A), 1000.0) == expected
+
+
+@pytest.mark.parametrize(
+    ("place", "occasion"),
+    [(A, Occasion.MASTER), (FAR, Occasion.SUCCESSION), (SIX, Occasion.SUCCESSION)],
+    ids=["dead master", "own MAC", "IPv6"],
+)
+def test_no_reply_is_sent_where_no_answer_could_mislead_a_switch(place, occasion) -> None:
+    planner = succeed(AnnounceSpec(repeat=1, delay=0), place, occasion=occasion)
+    assert kinds(planner, 1000.0) == [(0, "request")]
+
+
+@pytest.mark.parametrize(("repeat", "at"), [(1, 0.01), (0, 1)])
+def test_the_last_advert_of_the_old_master_brings_the_requests_forward(repeat, at) -> None:
+    spec = AnnounceSpec(repeat=1, delay=0, lower_prio_repeat=repeat, lower_prio_delay=0)
+    planner = succeed(spec, A)
+    assert kinds(planner, 100.0) == [(0, "reply")]
+    planner.announce(KEY, spec, [A], Occasion.LOWER_PRIORITY, 100.01, vmacs={"eth0"})
+    assert kinds(planner, 1000.0, 100.01) == [(at, "request")]
+
+
+def test_each_address_gets_a_request_if_the_replies_end_within_a_round() -> None:
+    planner = succeed(AnnounceSpec(repeat=1, delay=0, garp_interval=0.75), A, B, C)
+    assert run(planner, 1000.0) == [(0, A), (0.75, B), (1.5, A), (2.25, B), (3, C)]

@@ -4,6 +4,7 @@ The table in ``instance.py`` refers to these handlers, and explains the marks in
 """
 
 from math import inf
+from typing import Final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
@@ -13,6 +14,9 @@ from lvskeeper.core.vrrp.machine.instance_state import InstanceState, Renewal, o
 from lvskeeper.core.vrrp.states import Cause, Occasion, State
 from lvskeeper.core.vrrp.types import Advert
 from lvskeeper.units import NO_ADDRESS, Address
+
+MAX_ADVERT_AGE: Final = 1.5
+"""Advert intervals after its last advert for which a weaker master counts as alive."""
 
 # -- an advert is received
 
@@ -170,7 +174,8 @@ def _become_master(state: InstanceState, now: float) -> None:
     # RFC: send an advert, announce the addresses, set the advert timer, and enter MASTER.
     # lvskeeper: an impaired router begins with an offer, so that a healthy one can still take over.
     priority = 0 if state.impaired else state.advertised
-    state.effects += (fx.SendAdvert(state.key, priority), fx.Announce(state.key, Occasion.MASTER))
+    occasion = Occasion.SUCCESSION if _knows_live_master(state, now) else Occasion.MASTER
+    state.effects += (fx.SendAdvert(state.key, priority), fx.Announce(state.key, occasion))
     previous_master = state.previous_master
     state.enter(State.MASTER, state.cause, now)
     state.expect_last_advert(previous_master, now)
@@ -178,6 +183,17 @@ def _become_master(state: InstanceState, now: float) -> None:
     state.deadline = now + state.spec.interval
     if state.impaired:
         state.begin_offer(now)
+
+
+def _knows_live_master(state: InstanceState, now: float) -> bool:
+    """Return whether the master that this backup replaces may still have the addresses."""
+    if state.cause is not Cause.SILENCE:
+        # A master that hands over or stops keeps them after priority 0, until it has a successor.
+        return state.cause is Cause.PRIORITY_ZERO
+    if (weaker := state.discarded) is not None:
+        return now < weaker.received + MAX_ADVERT_AGE * weaker.interval
+    # The order of the directors can end the wait for a master that has missed no advert.
+    return state.master is not None and now < state.master.received + state.master.interval
 
 
 # -- keepalived: events from the sync group

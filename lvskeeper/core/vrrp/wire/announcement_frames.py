@@ -1,8 +1,8 @@
 """Build the frames that announce an address to neighbours: gratuitous ARP and unsolicited NA.
 
 Both are Ethernet frames, byte for byte as keepalived sends them (compared with 2.2.7). ARP frames
-are always requests, because RFC 5227 3 prefers them and some hosts ignore replies that they did not
-request.
+are requests, because RFC 5227 3 prefers them and some hosts ignore replies that they did not
+request. Only lvskeeper also has a reply, for moments in which no machine may answer.
 """
 
 from struct import Struct
@@ -20,6 +20,7 @@ _ETHERTYPE_ARP: Final = b"\x08\x06"
 _ETHERTYPE_IPV6: Final = b"\x86\xdd"
 _ARP_REQUEST: Final = bytes.fromhex("0001 0800 06 04 0001")
 """Ethernet, IPv4, the sizes of their addresses, request (RFC 826)."""
+_ARP_REPLY: Final = bytes.fromhex("0001 0800 06 04 0002")
 _ICMPV6: Final = 58
 _NEIGHBOUR_ADVERTISEMENT: Final = 136
 _ROUTER: Final = 0x80
@@ -31,16 +32,16 @@ _ADVERTISEMENT: Final = Struct("!BBHB3x16s2s6s")
 _PSEUDO_HEADER: Final = Struct("!16s16sII")
 
 
-def gratuitous_arp(address: Address, mac: bytes) -> bytes:
+def gratuitous_arp(address: Address, mac: bytes, *, reply: bool = False) -> bytes:
     """Return a broadcast ARP request in which *address*, at *mac*, asks for itself (RFC 5227 3).
 
-    The target hardware address is all ones, as in keepalived; receivers ignore it.
+    The target hardware address is all ones, as in keepalived; receivers ignore it. A *reply* has
+    *mac* there (RFC 5944 4.6), or Linux would not take it for an announcement.
     """
     if len(address) != 4 or len(mac) != MAC_SIZE:
         raise ValueError("ARP is for an IPv4 address and a MAC address of 6 bytes")
-    return b"".join(
-        (_BROADCAST, mac, _ETHERTYPE_ARP, _ARP_REQUEST, mac, address, _BROADCAST, address)
-    )
+    header, target = (_ARP_REPLY, mac) if reply else (_ARP_REQUEST, _BROADCAST)
+    return b"".join((_BROADCAST, mac, _ETHERTYPE_ARP, header, mac, address, target, address))
 
 
 def unsolicited_advertisement(address: Address, mac: bytes, *, router: bool) -> bytes:

@@ -59,9 +59,18 @@ class AdvertSender:
             self._outgoing[key] = outgoing
 
     def send(
-        self, key: InstanceKey, priority: int, now: float, heartbeats: LinkHeartbeats | None
+        self,
+        key: InstanceKey,
+        priority: int,
+        now: float,
+        heartbeats: LinkHeartbeats | None,
+        *,
+        is_last: bool = False,
     ) -> None:
-        """Send an advert of the instance *key*, and show it to the *heartbeats*."""
+        """Send an advert of the instance *key*, and show it to the *heartbeats*.
+
+        It *is_last* if the instance has already left its addresses to another master.
+        """
         outgoing, machine = self._outgoing[key], self._instances.core.instances.get(key)
         if machine is not None and (present := machine.source) != NO_ADDRESS:
             outgoing.source = present
@@ -70,6 +79,9 @@ class AdvertSender:
             return
         if heartbeats is not None:
             heartbeats.on_sent(key, priority, source)
+        if is_last and self._send_from_own_mac(runtime, source, priority):
+            runtime.on_sent(priority, now)
+            return
         is_usual = priority and outgoing.failure is None
         if is_usual and self._sockets.send_quickly(runtime, source, priority):
             runtime.on_sent(priority, now)
@@ -86,6 +98,16 @@ class AdvertSender:
             # A resignation over a missing link always fails, and that fault is already reported.
             outgoing.is_reported = True
             self._emit(VrrpSendFailed(runtime.name, failure.message, failure.hint))
+
+    def _send_from_own_mac(self, runtime: InstanceRuntime, source: Address, priority: int) -> bool:
+        """Send an advert past the virtual MAC, which would draw the clients back to this machine.
+
+        Return False if the advert must take the usual way: a firewall may admit only that.
+        """
+        if runtime.device not in runtime.config.virtual_macs:
+            return False
+        messages = runtime.encoder.messages(source, priority, time.time())
+        return self._sockets.send(runtime, source, messages, leaving=True, from_below=True).has_left
 
     def problems(self) -> Iterator[ProblemView]:
         """Yield why a master cannot send its adverts to any destination."""

@@ -67,15 +67,21 @@ class _SocketPair:
                 receiver = Receiver(interface, key.family, protocol=protocol, groups=need.groups)
                 self.receivers.append(enter(receiver))
             self.reporter = self.sender
-            """Sends reports with the machine's own MAC: switches must not see a backup's virtual
-            MAC.
+            """Sends reports and last adverts with the machine's own MAC: switches must not see a
+            backup's virtual MAC.
             """
+            self._signed_below = self.signed
             if need.below:
                 below = find_interface(need.below)
                 enter(Membership(below, key.family, need.groups))
                 self._members.append(below.index)
                 self.reporter = enter(Sender(below, key.family))
+                self._signed_below = enter(SignedSender(below)) if need.signed else None
             self._stack: Final = undo.pop_all()
+
+    def signed_sender(self, *, from_below: bool) -> SignedSender | None:
+        """Return the sender of adverts with an authentication header."""
+        return self._signed_below if from_below else self.signed
 
     def present(self) -> bool:
         """Return whether the interface that the sockets are bound to still exists."""
@@ -197,12 +203,14 @@ class AdvertSockets:
         messages: Iterable[tuple[Address, bytes]],
         *,
         leaving: bool,
+        from_below: bool = False,
     ) -> SendResult:
         """Send each of the *messages* of *runtime* to its destination.
 
         If one unicast peer cannot be reached, the others still get the advert. The last advert of a
         master that is *leaving* may have a source address that was already removed. The link-local
-        source of a virtual device may belong to the interface below.
+        source of a virtual device may belong to the interface below. With *from_below*, that
+        interface sends the messages.
         """
         key, encoder = runtime.socket_key, runtime.encoder
         pair = self._pairs.get(key)
@@ -211,14 +219,13 @@ class AdvertSockets:
         failure: OperatorError | None = None
         has_left = False
         borrowed = leaving or (key.family == 6 and key.device != runtime.key.interface)
+        sender = pair.reporter if from_below else pair.sender
         for destination, message in messages:
             try:
-                if pair.signed is not None and encoder.signed:
-                    pair.signed.send(message)
+                if encoder.signed and (signed := pair.signed_sender(from_below=from_below)):
+                    signed.send(message)
                 else:
-                    pair.sender.send(
-                        message, source, destination, encoder.ttl, transparent=borrowed
-                    )
+                    sender.send(message, source, destination, encoder.ttl, transparent=borrowed)
             except OperatorError as error:
                 failure = failure or error
             else:

@@ -214,9 +214,9 @@ class VrrpDriver:
         resigned, self._resigned = self._resigned, {}
         for key, replaced in resigned.items():
             if replaced.done():
-                # This kernel has answered the successor's announcements, which misleads switches
-                # about a virtual MAC. The last advert of a master that yields makes it repeat them.
-                self._send(key, last_advert_priority(replaced.result()))
+                # This kernel may have answered the successor's announcements, which misleads
+                # switches about a virtual MAC. A last advert makes the successor repeat them.
+                self._send(key, last_advert_priority(replaced.result()), is_last=True)
         self.execute(self._election.review(now), now)
         self._running = False
         self.close()
@@ -443,25 +443,26 @@ class VrrpDriver:
         """Apply *effects* in their order; then return the results to the state machines."""
         installed: dict[InstanceKey, Fault | None] = {}
         due: list[InstanceKey] = []
-        has_released = False
+        released: set[InstanceKey] = set()
         for effect in effects:
             if type(effect) is fx.SendAdvert:  # a `match` class pattern costs a microsecond
-                if not (self._resigned and effect.key in self._resigned):
-                    self._sender.send(effect.key, effect.priority, self._now, self._heartbeats)
+                key = effect.key
+                is_last = bool(released) and key in released and not self._instances.is_master(key)
+                self._send(key, effect.priority, is_last=is_last)
                 continue
             match effect:
                 case fx.HoldAddresses(key):
                     installed[key] = self._install(key)
                 case fx.ReleaseAddresses(key):
                     self._release(key)
-                    has_released = True
+                    released.add(key)
                 case fx.Announce(key, occasion):
                     self._announcer.plan(key, occasion, now)
                 case fx.RecheckTimer(key):
                     due.append(key)
                 case _:
                     self._report(effect, now)
-        if has_released:
+        if released:
             self._send_last_adverts(effects)
         if installed or due:
             self._continue_takeovers(installed, due, now)
@@ -480,9 +481,9 @@ class VrrpDriver:
             self._consult_election(due, now)
             self._apply(self._core.on_timer(now), now)
 
-    def _send(self, key: InstanceKey, priority: int) -> None:
-        if key not in self._resigned:
-            self._sender.send(key, priority, self._now, self._heartbeats)
+    def _send(self, key: InstanceKey, priority: int, *, is_last: bool = False) -> None:
+        if not (self._resigned and key in self._resigned):
+            self._sender.send(key, priority, self._now, self._heartbeats, is_last=is_last)
 
     def _install(self, key: InstanceKey) -> Fault | None:
         runtime = self._instances.runtimes[key]
@@ -497,7 +498,7 @@ class VrrpDriver:
     def _send_last_adverts(self, effects: Effects) -> None:
         """Make the new master announce the virtual MACs again that *effects* have yielded to it.
 
-        This kernel has answered its first announcements, so switches send those MACs to this port.
+        If this kernel has answered its first announcements, switches send those MACs to this port.
         """
         changes = [effect for effect in effects if isinstance(effect, fx.StateChanged)]
         successors = [change.peer_priority for change in changes if change.cause in _YIELDED]
@@ -511,7 +512,7 @@ class VrrpDriver:
             # Without these additions, the packets are exactly keepalived's.
             may_differ = self._heartbeats is not None or self._election.is_handed_over(key)
             if may_differ and self._instances.runtimes[key].config.vmac:
-                self._send(key, last_advert_priority(min(successors)))
+                self._send(key, last_advert_priority(min(successors)), is_last=True)
 
     def _confirm(self, installed: dict[InstanceKey, Fault | None], now: float) -> None:
         """Report to the state machines whether the kernel installed everything they requested."""

@@ -65,7 +65,8 @@ class GarpSender:
             if announcer is None:
                 return ""
             unsent = announcer.announce(
-                [announcement.place.address for announcement in announcements]
+                [announcement.place.address for announcement in announcements],
+                {due.place.address for due in announcements if due.is_reply},
             )
         except OperatorError as error:
             self.forget(device)

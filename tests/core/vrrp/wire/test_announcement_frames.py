@@ -22,6 +22,12 @@ def test_arp_is_that_of_keepalived() -> None:
     )
 
 
+def test_a_reply_has_the_own_mac_as_its_target() -> None:
+    assert gratuitous_arp(parse_address("10.9.0.100"), MAC, reply=True).hex() == (
+        "fffffffffffff231db9fbfe008060001080006040002f231db9fbfe00a090064f231db9fbfe00a090064"
+    )
+
+
 @pytest.mark.parametrize(
     ("address", "mac", "router", "frame"),
     [
