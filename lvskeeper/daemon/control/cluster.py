@@ -48,12 +48,13 @@ OWN_STATE_TIMEOUT: Final = 4.0
 REPORT_CACHE_TIMEOUT: Final = 1.0
 """Seconds. How long other nodes get the same report, so that many of them cost no more than one."""
 COMPARE_INTERVAL: Final = 10.0
-"""Seconds between two comparisons of all nodes, and between two attempts to open the listener."""
+"""Seconds between two comparisons of all nodes."""
 EARLY_COMPARE_INTERVAL: Final = 0.5
 """Seconds between comparisons during the first ``COMPARE_INTERVAL``, until all nodes have answered.
 This node may soon be master, and by then it needs the orders that it has missed."""
 RETRY_INTERVAL: Final = 1.0
-"""Seconds between two questions to a node that has not answered."""
+"""Seconds between two questions to a node that has not answered, and between two attempts to open
+the listener: at a boot, the address of this node may come late."""
 
 Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
 Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
@@ -94,22 +95,25 @@ class Cluster:
         retrying = asyncio.create_task(self._retry_silent_nodes())
         try:
             while True:
+                interval = COMPARE_INTERVAL
                 try:
                     credentials = self._credentials.refresh()
                     if serving is None or serving.done():
+                        # Unusable files keep the long interval, because it is costly to read them.
+                        interval = RETRY_INTERVAL
                         listener = open_listener(self._spec)
                         work = serve_nodes(listener, self._credentials, self.report, self._fetch)
                         serving = asyncio.create_task(work)
+                        interval = COMPARE_INTERVAL
                     problem = expiry_problem(credentials, self._spec.certificate)
                     await self._note(problem, "Renew it; a restart is not needed.")
                     await self._compare()
                 except OperatorError as error:
                     await self._note(error.message, error.hint)
-                early = not self._complete and asyncio.get_running_loop().time() < early_until
+                if not self._complete and asyncio.get_running_loop().time() < early_until:
+                    interval = min(interval, EARLY_COMPARE_INTERVAL)
                 with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(
-                        min(EARLY_COMPARE_INTERVAL, COMPARE_INTERVAL) if early else COMPARE_INTERVAL
-                    ):
+                    async with asyncio.timeout(interval):
                         await self._soon.wait()
                 self._soon.clear()
         finally:

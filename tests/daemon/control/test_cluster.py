@@ -8,6 +8,7 @@ import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import pairwise
 from pathlib import Path
 
 import msgspec
@@ -18,6 +19,7 @@ from support.waiting import LIMIT, until
 
 from lvskeeper.daemon.control import node_client
 from lvskeeper.daemon.control.cluster import Cluster
+from lvskeeper.daemon.control.node_listener import open_listener
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
@@ -215,6 +217,30 @@ async def test_an_address_of_another_machine_is_a_problem_and_not_the_end(files:
         (problem,) = supervisor.problems
         assert (await cluster.view()).nodes[1].view is not None
     assert problem.startswith(f"cannot listen for other nodes at 192.0.2.77 port {spec.port}: ")
+
+
+async def test_a_port_that_cannot_be_opened_is_tried_each_second_and_reported_once(
+    files: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in ("COMPARE_INTERVAL", "EARLY_COMPARE_INTERVAL"):
+        monkeypatch.setattr(f"lvskeeper.daemon.control.cluster.{name}", 10 * LIMIT)
+    attempts: list[float] = []
+
+    def open_and_count(spec: ClusterSpec) -> socket.socket:
+        attempts.append(asyncio.get_running_loop().time())
+        return open_listener(spec)
+
+    monkeypatch.setattr("lvskeeper.daemon.control.cluster.open_listener", open_and_count)
+    spec, supervisor = spec_of(files, "one", free_port(), "one"), Supervisor()
+    with socket.create_server(("127.0.0.1", spec.port)) as other_program:
+        async with node(spec, supervisor) as cluster:
+            await until(lambda: len(attempts) >= 3)
+            other_program.close()
+            await until(cluster.summary)
+            assert listens("127.0.0.1", spec.port)
+    assert {round(later - earlier) for earlier, later in pairwise(attempts)} == {1}
+    (problem,) = supervisor.problems
+    assert problem.endswith("Address already in use")
 
 
 async def test_who_has_not_the_token_learns_nothing(files: Path) -> None:
