@@ -78,6 +78,21 @@ def keeps(machine):
     return bool(re.search(r"^yes ", machine.run("lvskeeper status sync"), re.MULTILINE))
 
 
+def wait_for_answers(network, machines):
+    """Wait until each node answers the other: the port opens some time after the unit is ready."""
+
+    def has_answers(machine):
+        status = machine.call("lvskeeper status -o wide")[1]
+        return versions_of(status) == ["lb1", "lb2"] and "no answer from" not in status
+
+    network.wait(lambda: all(on_both(machines, has_answers)), "a node does not answer its peer")
+
+
+def versions_of(status):
+    """Return the directors whose version *status* shows: they have answered."""
+    return re.findall(r"director (lb\d).*: lvskeeper \d", status)
+
+
 def serving(network):
     network.serves()
     with contextlib.ExitStack() as stack:  # open connections make wlc use every server
@@ -87,6 +102,7 @@ def serving(network):
 def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(pair):
     network, *machines = pair
     on_both(machines, start)
+    wait_for_answers(network, machines)
     network.wait(lambda: sum(map(is_master, machines)) == 1, "not one master")
     assert serving(network) == {DRAINED, OTHER}
 
@@ -97,7 +113,7 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
         backup, master = sorted(machines, key=is_master)
         assert "also on lb" in master.run(f"lvskeeper drain {DRAINED}")
         for status in on_both(machines, lambda machine: machine.run("lvskeeper status -o wide")):
-            assert re.findall(r"director (lb\d).*: lvskeeper \d", status) == ["lb1", "lb2"]
+            assert versions_of(status) == ["lb1", "lb2"]
             assert not re.search("PROBLEM|differ", status), status
 
         master.run("systemctl stop lvskeeper")
@@ -109,6 +125,7 @@ def test_connections_and_a_drain_outlive_a_fail_over_and_the_drain_two_reboots(p
 
     on_both(machines, DebianVm.reboot)
     on_both(machines, lambda machine: machine.run("systemctl is-system-running --wait"))
+    wait_for_answers(network, machines)
     assert serving(network) == {OTHER}
     network.is_well()
     max(machines, key=is_master).run("systemctl stop lvskeeper")
@@ -127,6 +144,7 @@ def test_behind_a_firewall_the_commands_of_doctor_are_enough(pair, firewall):
 
     network, *machines = pair
     on_both(machines, follow_doctor)
+    wait_for_answers(network, machines)
     network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
     assert serving(network) == {DRAINED, OTHER}
     for status in on_both(machines, lambda machine: machine.run("lvskeeper status")):
@@ -157,6 +175,7 @@ def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair,
         servers = [who(connection)["server"] for connection in connections]
         results = stack.enter_context(visitors(network))
         for machine in sorted(machines, key=is_master):
+            wait_for_answers(network, machines)
             network.wait(lambda: all(on_both(machines, keeps)), "state_sync is not ready")
             assert "the machine can be rebooted" in machine.run(handover)
             machine.reboot()
