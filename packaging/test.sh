@@ -1,6 +1,7 @@
 #!/bin/bash
 # Runs the layers of a target at once, and reports each. tests/tiers.py gives each test its target.
 #   test.sh              lint, the host's steady tests, and the README's claims in a VM
+#   test.sh claims       only that VM
 #   test.sh integration  the host's other tests, and all others that need ip_vs in two VMs
 #   test.sh kernels      for a night: all tests that need ip_vs on the oldest
 #                        and on the newest kernel, one after the other, with two processors and the real clock
@@ -139,6 +140,12 @@ vm_layers() {
     done
 }
 
+claims_layer() {
+    # The VM cannot share its work between processors, so it would end last
+    renice -n -10 $$ >/dev/null 2>&1
+    vm_layers 1 "not integration" claim python all test
+}
+
 long_layers() {
     local kernel=() where newest
     packaging/kernel.sh 2>&1 | tee "$work/kernel"
@@ -167,10 +174,13 @@ case $target in
         start lint "this machine" packaging/lint.sh
         export LVSKEEPER_KERNEL=${LVSKEEPER_KERNEL:-usual} # so that no test loads ip_vs here
         host_layer "not integration"
-        # The VM cannot share its work between processors, so it would end last
-        renice -n -10 $$ >/dev/null 2>&1
-        vm_layers 1 "not integration" claim python all test
+        claims_layer
         rest='`make integration` and `make release`'
+        ;;
+    claims)
+        export LVSKEEPER_KERNEL=${LVSKEEPER_KERNEL:-usual}
+        claims_layer
+        rest='the other layers of `make test`, `make integration` and `make release`'
         ;;
     integration)
         host_layer integration --repeat-after-stall
@@ -183,7 +193,7 @@ case $target in
         long_layers
         rest='the tests that need no ip_vs'
         ;;
-    *) echo "test.sh: no target $target; use integration, kernels, or none" >&2 && exit 2 ;;
+    *) echo "test.sh: no target $target; use claims, integration, kernels, or none" >&2 && exit 2 ;;
 esac
 finish
 
