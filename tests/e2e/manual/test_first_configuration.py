@@ -9,8 +9,9 @@ from support.manual import assert_as_shown, command_of, page
 from support.networks.forwarding_net import answers
 from support.observe.scraping import get
 from support.paths import ROOT
-from support.waiting import PAUSE
+from support.waiting import PAUSE, wait_until
 
+from lvskeeper.cli.client import Client
 from lvskeeper.lab import netns
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, run_ip, set_sysctls
@@ -52,6 +53,23 @@ def network():
             host.reap()
 
 
+def check_of_second_server(daemon):
+    (check,) = Client(daemon.run_dir).snapshot().director.virtual_servers[0].servers[1].checks
+    return check
+
+
+def output_between_probes(host, daemon, command):
+    """Return the lines of *command*; while a probe runs, it cannot name the time of the next."""
+    lines = []
+
+    def ran_between_probes():
+        lines[:] = command_of(host, daemon)(*command.split()[1:]).stdout.splitlines()
+        return not any("a probe is running" in line for line in lines)
+
+    wait_until(ran_between_probes, lambda: "\n".join(lines))
+    return lines
+
+
 @pytest.mark.claim("docs/start/pair.md")
 def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_path):
     file = tmp_path / "lvskeeper.conf"
@@ -77,8 +95,10 @@ def test_a_client_is_served_by_one_director_and_then_by_the_other(network, tmp_p
 
         servers[1].kill()
         two.wait_for("real_server_down")
+        # A probe that the kill has interrupted fails for another reason
+        wait_until(lambda: "refused" in check_of_second_server(two).reason)
         for command in ("lvskeeper status", "lvskeeper explain 192.0.2.22"):
-            printed = command_of(network["two"], two)(*command.split()[1:]).stdout.splitlines()
+            printed = output_between_probes(network["two"], two, command)
             for text in (README, SHOWN):
                 (step,) = [step for step in steps_of(text) if step.command == command]
                 assert is_as_shown(step.shown, printed), differences(step, printed)

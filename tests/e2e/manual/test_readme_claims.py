@@ -2,9 +2,13 @@
 
 Most tests share one pair, because a start takes long in emulation. Each leaves a master and a
 backup, except the last of them. `make bench` measures the README's figures.
+
+The pair's client never uses a port twice. Its kernel would by chance, and a reused port can reach
+the old server or hang after a move: docs/limits/state-sync.md, S7, S9 and S19.
 """
 
 import contextlib
+import re
 import subprocess
 import time
 from dataclasses import dataclass
@@ -15,7 +19,7 @@ import pytest
 from support.networks.forwarding_net import FAR, answers, forwarding_network
 from support.observe.scraping import get, scrape
 from support.observe.snmp_site import ASK
-from support.observe.tracing import Trace, connection
+from support.observe.tracing import CLIENT_PORTS, Trace, connection
 from support.pair.joined_pair import SERVERS, STATE_SYNC, VIP, joined_pair
 from support.paths import ROOT
 from support.traffic import proxy_servers, single_requests
@@ -28,12 +32,14 @@ from lvskeeper.lab.clients.survivors import Idle
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.servers import Server, nginx_server, start_servers
-from lvskeeper.lab.synced import OpenConnections
+from lvskeeper.lab.synced import PORT_RANGE, OpenConnections
 from lvskeeper.lab.toa import toa_place
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs]
 
 CLIENT, LIP, GATEWAY = "192.0.2.100", "198.51.100.200", "198.51.100.1"
+CHECK_SOURCES = ("198.51.100.2", "198.51.100.3")
+"""The directors' own addresses toward the real servers."""
 WEB, COOKIES, LIMITED, TOA, PROXY, NAT, DR, TUN = range(80, 88)
 """Ports of the virtual servers."""
 IDLE = 20
@@ -41,6 +47,8 @@ IDLE = 20
 NO_SYNS = "table ip wall { chain in { type filter hook input priority 0; tcp flags syn drop; }; }"
 MASTER_DOWN = 3.0
 """Seconds. The least time after which VRRP alone notices a dead master."""
+BFD_DETECTION = 0.3
+"""Seconds. Three intervals of `fast_failover 100`."""
 
 
 def service(port, lines, server="198.51.100.21", server_port=None):
@@ -116,11 +124,34 @@ class Site:
             addresses = inside(director.host.name, Path("/proc/thread-self/net/fib_trie").read_text)
             return f" {VIP}\n" in addresses
 
-        wait_until(lambda: sum(map(holds, self.directors)) == 1, "there is no single master")
-        return sorted(self.directors, key=holds, reverse=True)
+        masters = []
+
+        def has_single_master():
+            masters[:] = filter(holds, self.directors)
+            return len(masters) == 1
+
+        wait_until(has_single_master, "there is no single master")
+        return sorted(self.directors, key=lambda director: director not in masters)
 
     def ask(self, port=WEB):
-        return single_requests.ask(self.client, VIP, port)
+        return single_requests.ask(self.client, VIP, port, source_port=next(CLIENT_PORTS))
+
+    def answers(self):
+        """Wait until both real servers have answered; return the address that each has seen."""
+        return answers(self.client, VIP, FAR, ports=CLIENT_PORTS)
+
+    @contextlib.contextmanager
+    def idle_connection(self):
+        """Yield the client's port, and a connection that has had one answer."""
+        port = next(CLIENT_PORTS)
+        usual = inside(self.client.name, Path("/proc/sys/net", PORT_RANGE).read_text)
+        set_sysctls(self.client.name, {PORT_RANGE: f"{port} {port}"})
+        try:
+            idle = Idle(self.client, VIP, WEB)
+        finally:
+            set_sysctls(self.client.name, {PORT_RANGE: usual})
+        with contextlib.closing(idle):
+            yield port, idle
 
     def servers(self):
         """Return the servers that answer the next requests."""
@@ -136,11 +167,18 @@ class Site:
         self.hosts["switch"].run(["nft", "delete table bridge fault"])
 
     def wait_until_ready(self):
-        """Wait until the backup could take over, with all connections."""
+        """Wait until the backup could take over, with all connections and real servers."""
 
         def is_ready(director):
-            (instance,) = director.snapshot().router.instances
-            return instance.state in {"MASTER", "BACKUP"} and not instance.impairments
+            snapshot = director.snapshot()
+            (instance,) = snapshot.router.instances
+            # A fault of an earlier test may have hit a probe
+            servers = snapshot.director.virtual_servers[0].servers
+            return (
+                instance.state in {"MASTER", "BACKUP"}
+                and not instance.impairments
+                and all(server.weight and server.checks[0].ok for server in servers)
+            )
 
         for director in self.directors:
             wait_until(lambda it=director: is_ready(it), pause=1)
@@ -190,7 +228,7 @@ def site(pair):
 
 @pytest.mark.claim("docs/concepts/forwarding.md")
 def test_each_forwarding_method_serves(pair):
-    assert answers(pair.client, VIP, FAR) == dict.fromkeys(FAR, LIP)
+    assert pair.answers() == dict.fromkeys(FAR, LIP)
     for port, server in ((NAT, "far1"), (DR, "near1"), (TUN, "near2")):
         page = pair.ask(port)
         assert (page.server, page.peer) == (server, CLIENT)
@@ -198,18 +236,24 @@ def test_each_forwarding_method_serves(pair):
 
 @pytest.mark.claim("docs/reference/performance.md#checks")
 def test_a_check_keeps_its_connection(pair):
-    def ports():
+    def has_probed_since(director, mark):
+        view = director.snapshot().director
+        (check,) = view.virtual_servers[0].servers[0].checks
+        return check.ok and view.taken - check.age > mark
+
+    def peers_after_next_probe():
+        mark = time.monotonic()
+        wait_until(lambda: all(has_probed_since(it, mark) for it in pair.directors), pause=1)
         listing = pair.hosts["far1"].run(["ss", "-Htn", "state", "established", f"sport {WEB}"])
-        return sorted(line.split()[-1] for line in listing.stdout.splitlines())
+        return re.findall(r"([\d.]+)\]?:(\d+) *$", listing.stdout, re.MULTILINE)
 
-    def was_probed_since(mark):
-        (check,) = pair.directors[0].snapshot().director.virtual_servers[0].servers[0].checks
-        return check.ok and check.age < time.monotonic() - mark - 1
-
-    wait_until(lambda: len(ports()) == len(pair.directors), lambda: str(ports()), pause=1)
-    before, mark = ports(), time.monotonic()
-    wait_until(lambda: was_probed_since(mark), pause=1)
-    assert ports() == before
+    # A check renews its connection once in 300 s, at any moment. Then one reading may find no
+    # connection, and the later readings find a second port.
+    peers = [peer for _ in range(4) for peer in peers_after_next_probe()]
+    for source in CHECK_SOURCES:
+        ports = [port for address, port in peers if address == source]
+        assert len(ports) >= 3, peers
+        assert len(set(ports)) <= 2, peers
 
 
 @pytest.mark.claim("docs/guides/access.md")
@@ -218,7 +262,8 @@ def test_syn_cookies_and_limits_let_good_clients_through(pair):
     master, _ = pair.roles()
     counters = inside(master.host.name, Path("/proc/thread-self/net/stat/synproxy").read_text)
     names, *processors = map(str.split, counters.splitlines())
-    assert sum(int(row[names.index("cookie_valid")], 16) for row in processors) == 1
+    # The request counts too, if it arrives before the real server has answered the SYN
+    assert sum(int(row[names.index("cookie_valid")], 16) for row in processors) >= 1
 
     assert pair.ask(LIMITED).server == "far1"
     with pytest.raises(ConnectionRefusedError):
@@ -253,8 +298,13 @@ def test_the_page_the_metrics_snmp_and_trace_show_the_service(pair):
 
     web = master.state_dir / "web"
     assert "8 services up" in get(web, "/")[2].decode()
-    samples = scrape(web)["lvskeeper_real_server_new_connections_total"]
-    assert any(count for labels, count in samples if labels["virtual_server"].endswith(f":{WEB}"))
+
+    def has_counted():
+        samples = scrape(web)["lvskeeper_real_server_new_connections_total"]
+        return any(n for labels, n in samples if labels["virtual_server"].endswith(f":{WEB}"))
+
+    # IPVS adds up its counters only every two seconds
+    wait_until(has_counted, "the metrics count no connection", pause=1)
 
     master.daemon.wait_for("snmp_connected")
     state = ".1.3.6.1.4.1.9586.100.5.2.3.1.4.1"
@@ -270,10 +320,12 @@ def test_a_change_is_planned_and_rolled_back_and_a_server_is_drained(pair):
     file.write_text(text.replace(first, f"{first}\nweight 0"))
     assert f"198.51.100.21:{WEB}" in master.command("plan", str(file), "-i", "lb1").stdout
     assert pair.servers() == set(FAR)
-    succeeds(master, "reload", "--confirm", "5s")
+    # The rollback must not overtake the requests, so only a second reload sets a short time
+    succeeds(master, "reload", "--confirm", "1h")
     assert pair.servers() == {"far2"}
+    succeeds(master, "reload", "--confirm", "5s")
     master.daemon.wait_for("reload_rolled_back")
-    answers(pair.client, VIP, FAR)
+    pair.answers()
     file.write_text(text)
 
     succeeds(master, "drain", f"198.51.100.22:{WEB}")
@@ -290,13 +342,13 @@ def test_no_connection_fails_while_a_real_server_does_not_answer(pair):
     assert pair.servers() == {"far2"}
     master.daemon.wait_for("clients_moved", since=mark)
     pair.hosts["far1"].run(["nft", "delete table ip wall"])
-    answers(pair.client, VIP, FAR)
+    pair.answers()
 
 
 @pytest.mark.claim("docs/guides/reboot.md")
 def test_no_request_fails_during_a_handover(site):
     master, backup = site.roles()
-    with contextlib.closing(Idle(site.client, VIP, WEB)) as idle:
+    with site.idle_connection() as (_, idle):
         handover = master.host.popen(master.command_line("handover"), stdout=subprocess.DEVNULL)
         while handover.poll() is None:
             site.ask()
@@ -314,7 +366,7 @@ def test_the_service_returns_while_the_link_to_the_real_servers_is_silent(site):
     mark = time.monotonic()
     site.silence(port_of(master, "eth1"))
     backup.daemon.wait_for("vrrp_state_changed", since=mark, new="MASTER")
-    answers(site.client, VIP, FAR)
+    site.answers()
     assert site.roles() == [backup, master]
     site.repair()
 
@@ -329,19 +381,30 @@ def test_open_connections_outlive_the_master_and_bfd_notices_its_death(site):
         director.daemon.wait_for("reload_applied", since=director.daemon.reload())
     master, backup = site.roles()
     backup.daemon.wait_for("bfd_session_up", since=mark)
+
+    def watches_master():
+        # A session that has just come up is still slow, until both ends have agreed on the rate
+        snapshot = backup.snapshot()
+        detections = [session.detection for session in snapshot.bfd.sessions]
+        return snapshot.router.instances[0].fast and detections == [pytest.approx(BFD_DETECTION)]
+
+    def copied_ports():
+        listing = ["conntrack", "-L", "-p", "tcp", "-d", VIP, "--state", "ESTABLISHED"]
+        return set(map(int, re.findall(r"sport=(\d+)", backup.host.run(listing).stdout)))
+
+    wait_until(watches_master, lambda: str(backup.snapshot().bfd), pause=1)
     site.wait_until_ready()
     with contextlib.ExitStack() as stack:
-        members = [
-            ("idle", stack.enter_context(contextlib.closing(Idle(site.client, VIP, WEB))))
-            for _ in range(IDLE)
-        ]
-        listing = ["conntrack", "-L", "-p", "tcp", "-d", VIP, "--state", "ESTABLISHED"]
-        wait_until(lambda: backup.host.run(listing).stdout.count("\n") >= IDLE)
-        site.silence(port_of(master, "eth0"), port_of(master, "eth1"))
+        connections = dict(stack.enter_context(site.idle_connection()) for _ in range(IDLE))
+        members = [("idle", idle) for idle in connections.values()]
+        wait_until(lambda: copied_ports() >= connections.keys(), "the backup lacks copies")
+        # The silence begins before its command ends, and so may the take-over
         mark = time.monotonic()
+        site.silence(port_of(master, "eth0"), port_of(master, "eth1"))
+        silenced = time.monotonic()
         master.daemon.kill()
         took_over = backup.daemon.wait_for("vrrp_state_changed", since=mark, new="MASTER")
-        assert took_over.seen - mark < MASTER_DOWN / 3, took_over
+        assert took_over.seen - silenced < MASTER_DOWN / 3, took_over
         assert OpenConnections(members, ()).survivors() == {"idle": IDLE}
     assert site.servers() == set(FAR)
     assert backup.daemon.stop() == 0

@@ -1,6 +1,7 @@
 """The network of the guides: directors, a client, and real servers near and far."""
 
 import contextlib
+import itertools
 import re
 
 from support.manual import page
@@ -66,20 +67,25 @@ def forwarding_network():
             host.reap()
 
 
-def ask(client, vip):
+def ask(client, vip, source_port=0):
     """Return what the server at *vip* says about itself and its client; None without an answer."""
     try:
-        return single_requests.ask(client, vip, 80, timeout=REQUEST_SECONDS)
+        return single_requests.ask(
+            client, vip, 80, source_port=source_port, timeout=REQUEST_SECONDS
+        )
     except OSError:
         return None
 
 
-def answers(client, vip, servers, patience=LIMIT):
-    """Return who answers the client at *vip*; wait for all *servers*."""
-    found = {}
+def answers(client, vip, servers, patience=LIMIT, *, ports=None):
+    """Return who answers the client at *vip*; wait for all *servers*.
+
+    The client takes its ports from the iterator *ports*; by default its kernel chooses them.
+    """
+    found, ports = {}, ports or itertools.repeat(0)
 
     def all_have_answered():
-        if (answer := ask(client, vip)) is not None:
+        if (answer := ask(client, vip, next(ports))) is not None:
             found[answer.server] = answer.peer
         return found.keys() == set(servers)
 
