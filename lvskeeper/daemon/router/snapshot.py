@@ -198,7 +198,7 @@ class RouterSnapshots:
             track.weight,
             track.reverse,
             status.value,
-            impairs=track.impairs,
+            impairs=track.impairs or (status.impairs and not track.weight),
         )
         for component in self._components:
             view = component.describe_track(track.id, view)

@@ -9,7 +9,14 @@ from lvskeeper.core.health.evidence import Evidence
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.router import Router
 from lvskeeper.core.vrrp.states import Fault, FaultKind
-from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Track, TrackId, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import (
+    FAILED,
+    HEALTHY,
+    IMPAIRING,
+    Track,
+    TrackId,
+    TrackKind,
+)
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire.service_report import Entry, ServiceReport, number_of, report_in
 
@@ -46,6 +53,18 @@ def test_a_virtual_server_fails_when_only_the_peer_serves_it_and_is_logged_once(
         Decided(WEB, Decision.PEER_BETTER, FAILED, is_news=True)
     ]
     assert services.decide(router, NOW) == []
+
+
+def test_a_failure_only_impairs_once_the_better_peer_is_silent():
+    services, router = director(LOST)
+    services.on_report(KEY, report(), NOW)
+    services.decide(router, NOW)
+    assert services.decide(router, NOW + 4) == [
+        Decided(WEB, Decision.PEER_SILENT, IMPAIRING, is_news=True)
+    ]
+    router.on_status(WEB, IMPAIRING, NOW + 4)
+    tracking = router.instances[KEY].tracking
+    assert (tracking.faults, tracking.impairments) == (set(), {Fault(FaultKind.SERVICE, "web")})
 
 
 def test_a_start_at_which_both_serve_is_no_news():

@@ -47,7 +47,7 @@ def test_a_peer_that_notices_a_shared_recovery_first_does_not_count() -> None:
     assert decide({"a": LOST}, {"a": HEALTHY._replace(since=99.0)}) == [Decision.WAITING]
 
 
-def test_it_counts_until_the_peer_is_silent() -> None:
+def test_it_counts_also_after_the_peer_has_fallen_silent() -> None:
     comparison = Comparison()
     comparison.on_report(0, {"a": HEALTHY}, 100.0)
     comparison.decide({"a": LOST}, 100.0, master=True)
@@ -55,7 +55,12 @@ def test_it_counts_until_the_peer_is_silent() -> None:
     comparison.on_report(0, restarted, 101.0)
     assert comparison.decide({"a": LOST}, 101.0, master=False) == {"a": Decision.PEER_BETTER}
     later = 101.1 + PEER_TIMEOUT
-    assert comparison.decide({"a": LOST}, later, master=False) == {"a": Decision.NO_PEER}
+    found = [
+        comparison.decide({"a": own}, later, master=False) for own in (LOST, LOST, HEALTHY, LOST)
+    ]
+    assert [decisions["a"] for decisions in found] == [
+        Decision.PEER_SILENT, Decision.PEER_SILENT, Decision.SERVED_ALONE, Decision.NO_PEER,
+    ]  # fmt: skip
 
 
 def test_a_director_that_starts_waits_for_its_first_checks_but_a_master_does_not() -> None:
