@@ -279,13 +279,20 @@ class Election:
             links = links or seat.waiting.for_first_answer(instance, now)
         delay = seat.waiting.delay(instance, self._facts, now, links=links, answered=answered)
         if delay is None:
-            return []
+            # The old master may have fallen silent only because it cannot send.
+            members = self._router.unit(key) if seat.other_master.is_known else ()
+            return [effect for member in members for effect in self.introduce(member.key, now)]
         effects: list[out.Effect] = [Apply(key, ev.Postponed(delay.until))]
         if delay.reason not in {"", before}:
             effects.append(out.Waits(key, delay.reason))
         if delay.probes:
             effects.append(out.ProbeAddress(key))
         return effects
+
+    def introduce(self, key: InstanceKey, now: float) -> list[out.Effect]:
+        """Let a peer that cannot ask know whether the priority of *key* includes a failure."""
+        has_weights = any(track.weight for track, _ in self._router.tracks(key))
+        return [*self._inquiry.introduce(key, now)] if has_weights else []
 
     def on_message(
         self, key: InstanceKey, message: wire.PeerMessage, source: Address, now: float
@@ -302,8 +309,11 @@ class Election:
             answer = readiness.read_answer(message.content)
         except msgspec.DecodeError:
             return []
+        seat = self._seats[key]
+        if answer.serial == readiness.UNASKED:
+            seat.other_master.on_introduction(source, answer.healthy_priority)
+            return self.on_advert(key, source, answer.priority)
         if self._inquiry.on_answer(key, source, answer, now):
-            seat = self._seats[key]
             if not seat.excluded.isdisjoint(answer.excluded):
                 seat.peers.add(source)
             if self._peers.watch is not None:
@@ -496,6 +506,7 @@ class Election:
             has_rival=key in self._rivals,
             failed=readiness.numbers_of_names(seat.failures),
             lacks_orders=is_well and bool(seat.wait) and seat.waiting.lacking == ("orders",),
+            healthy_priority=instance.tracking.healthy_priority,
         )
 
 

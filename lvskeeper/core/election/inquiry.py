@@ -2,6 +2,7 @@
 
 A director asks only while its own condition could count against it, so a pair at its usual work
 sends nothing but adverts. While questions arrive, each change of the condition is sent at once.
+A peer that cannot send gets an introduction instead.
 """
 
 from collections.abc import Callable, Collection, Container, Iterable, Iterator
@@ -16,7 +17,7 @@ from lvskeeper.core.election.effects import NeedServices, SendMessage
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
-from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services
+from lvskeeper.core.vrrp.wire.readiness import UNASKED, Answer, Question, Services
 from lvskeeper.units import Address
 
 QUESTION_INTERVAL: Final = 1.0
@@ -56,6 +57,7 @@ class Inquiry:
         self._open: dict[int, float] = {}
         """When each recent question was sent."""
         self._queried: Final[dict[InstanceKey, float]] = {}
+        self._introduced: Final[dict[InstanceKey, float]] = {}
         self._answers: Final[dict[InstanceKey, dict[Address, Answered]]] = {}
         self._askers: Final[dict[InstanceKey, dict[bytes, _Asker]]] = {}
         self._waiting: dict[tuple[InstanceKey, bytes], _Asker] = {}
@@ -135,6 +137,12 @@ class Inquiry:
     def on_change(self, key: InstanceKey, now: float) -> list[SendMessage]:
         """Send the new condition of *key* to the peers that follow it."""
         return [self._reply(key, asker) for asker in self.askers(key, now).values()]
+
+    def introduce(self, key: InstanceKey, now: float) -> Iterator[SendMessage]:
+        """Send the condition of *key* without a question, but no more often than questions come."""
+        if now - self._introduced.get(key, -inf) >= QUESTION_INTERVAL:
+            self._introduced[key] = now
+            yield self._message(key, replace(self._own_answer(key), serial=UNASKED), unsummed=False)
 
     def answer_fully(self, keys: Container[InstanceKey], own: Services) -> list[SendMessage]:
         """Send the answers for *keys* that have waited for the *own* services."""

@@ -11,25 +11,41 @@ from lvskeeper.units import NO_ADDRESS, Address
 
 @final
 class OtherMaster:
-    """What the priorities in the adverts of the last sender show."""
+    """What the last sender's adverts show, and its introduction if there is one."""
 
     def __init__(self) -> None:
         self._source, self._priority, self._highest = NO_ADDRESS, 0, 0
+        self._is_introduced = False
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the instance has ever had another master."""
+        return self._source != NO_ADDRESS
 
     def on_advert(self, source: Address, priority: int) -> None:
         """Note an advert that is no resignation."""
-        self._highest = max(priority, self._highest if source == self._source else 0)
-        self._source, self._priority = source, priority
+        if source != self._source:
+            self._source, self._highest, self._is_introduced = source, 0, False
+        self._priority, self._highest = priority, max(priority, self._highest)
+
+    def on_introduction(self, source: Address, healthy_priority: int) -> None:
+        """Note the priority that *source* has while none of its tracked objects fails."""
+        self._source, self._highest, self._is_introduced = source, healthy_priority, True
 
     def condition(self, own: TrackingResult, tracks: Iterable[Track]) -> Condition:
-        """Return its condition, if it has the *tracks* of this director.
+        """Return its condition; *own* and *tracks* belong to this director."""
+        lowered = self._highest - self._priority
+        if not self._is_introduced:
+            lowered = max(lowered, self._likely_loss(own, tracks))
+        return Condition(impaired=self._priority == LOWEST, lowered=lowered)
+
+    def _likely_loss(self, own: TrackingResult, tracks: Iterable[Track]) -> int:
+        """Estimate the loss of a master that does not introduce itself, such as keepalived.
 
         A weight moves the addresses only if a healthy peer is above the priority that remains after
-        the failure. So a peer has failed if it lacks just that weight to be above it, even if it
-        was never seen healthy.
+        the failure. So a peer has probably failed if it lacks just that weight to be above it.
+        A wrong estimate leaves two masters, as plain VRRP does, but no client without service.
         """
-        best = own.priority.total + sum(loss.value for loss in own.losses)
+        gap = own.healthy_priority - self._priority
         weights = (abs(track.weight) for track in tracks if track.id.kind is not TrackKind.FILE)
-        losses = (weight for weight in weights if 0 <= best - weight - self._priority < weight)
-        lowered = max([self._highest - self._priority, *losses])
-        return Condition(impaired=self._priority == LOWEST, lowered=lowered)
+        return max((weight for weight in weights if weight <= gap < 2 * weight), default=0)

@@ -1,7 +1,7 @@
 """When a backup does not take over, and what it logs about that."""
 
 import pytest
-from support.vrrp.elector import DISK, FATAL, Elector, elected
+from support.vrrp.elector import DISK, FATAL, WEIGHTED, Elector, elected
 from support.vrrp.machine_shorthand import HIGH, KEY
 
 from lvskeeper.core.election.effects import ProbeAddress, WaitExpired, Waits
@@ -9,6 +9,7 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.router import Apply
 from lvskeeper.core.vrrp.states import MUTE, State
 from lvskeeper.core.vrrp.tracking.priority import HEALTHY
+from lvskeeper.core.vrrp.wire.readiness import UNASKED, Answer
 
 
 def reasons(lb):
@@ -124,6 +125,34 @@ def test_a_mute_director_competes_again_while_the_other_master_fails():
     for priority, faults in ((90, {MUTE}), (1, set()), (90, {MUTE})):
         lb.advert(priority)
         assert (lb.instance.state, lb.instance.faults) == (State.BACKUP, faults)
+
+
+@pytest.mark.parametrize(("healthy", "faults"), [(70, {MUTE}), (90, set())])
+def test_a_mute_master_believes_an_introduction(healthy, faults):
+    lb = muted(elected())
+    lb.advert(70)
+    assert not lb.instance.faults
+    lb.receive(Answer(UNASKED, "lb2", 0, 70, "", healthy > 70, healthy_priority=healthy))
+    assert lb.instance.faults == faults
+
+
+def test_a_director_introduces_itself_only_when_it_replaces_another_master():
+    assert Elector().run(4).sent(Answer) == []
+    lb = Elector().track(WEIGHTED).run(2, master=150)
+    assert lb.sent(Answer) == []
+    (sent,) = lb.run(5).sent(Answer)
+    assert (sent.serial, sent.priority, sent.healthy_priority) == (UNASKED, 80, 100)
+
+
+def test_a_master_introduces_itself_once_a_second_at_most():
+    lb = elected()
+    sent = [len(lb.election.introduce(KEY, lb.now + later)) for later in (0, 0.9, 1)]
+    assert sent == [1, 0, 1]
+
+
+def test_a_priority_without_weights_needs_no_introduction():
+    lb = elected(tracks=(FATAL,))
+    assert lb.election.introduce(KEY, lb.now) == []
 
 
 def test_a_master_that_can_send_again_no_longer_yields():

@@ -17,9 +17,11 @@ from lvskeeper.core.vrrp.tracking.priority import (
 SCRIPT = Track(TrackId(TrackKind.SCRIPT, "haproxy"), -60)
 
 
-def seen(*adverts, track=SCRIPT, status=HEALTHY):
+def seen(*adverts, track=SCRIPT, status=HEALTHY, introduction=None):
     """Return the condition of the last sender, for a director of priority 150."""
     other = OtherMaster()
+    if introduction:
+        other.on_introduction(*introduction)
     for source, priority in adverts:
         other.on_advert(source, priority)
     return other.condition(evaluate(150, [track], {track.id: status}), [track])
@@ -41,6 +43,12 @@ def test_a_master_with_the_lowest_priority_is_impaired():
 def test_a_master_that_lacks_just_one_weight_has_failed_although_it_was_never_seen_well(status):
     losses = [seen((LOW, priority), status=status).lowered for priority in (91, 90, 31, 30)]
     assert losses == [0, 60, 60, 0]
+
+
+def test_an_introduction_replaces_the_estimate_for_its_sender():
+    assert seen((LOW, 80), (LOW, 80), introduction=(LOW, 80)) == Condition()
+    assert seen((LOW, 100), introduction=(LOW, 110)) == Condition(lowered=10)
+    assert seen((LOW, 80), introduction=(HIGH, 80)) == Condition(lowered=60)
 
 
 def test_the_weight_of_a_file_is_only_a_factor_and_shows_no_failure():

@@ -30,9 +30,9 @@ def resources(names=None):
 class Elector:
     """Starts as a backup of priority 100."""
 
-    def __init__(self, keys=(KEY,), *, grouped=False, known=TRACKS, **changes):
+    def __init__(self, keys=(KEY,), *, grouped=False, known=TRACKS, tracks=TRACKS, **changes):
         self.now, self.effects = START, []
-        self.specs = [spec(key=key, tracks=TRACKS, **changes) for key in keys]
+        self.specs = [spec(key=key, tracks=tracks, **changes) for key in keys]
         groups = [GroupSpec("both", keys)] if grouped else []
         self.router = Router(self.specs, groups, {track.id: HEALTHY for track in known})
         self.instance = self.router.instances[KEY]

@@ -24,6 +24,8 @@ MAX_TEXT: Final = 240
 """Bytes of a text in an answer."""
 MAX_NAMED: Final = 3
 """Missing virtual servers that a verdict names."""
+UNASKED: Final = -1
+"""The serial of an introduction: an answer to no question, which older versions ignore."""
 STARTING: Final = "is still starting"
 IN_FAULT: Final = "is in FAULT"
 IMPAIRED: Final = "is impaired"
@@ -111,6 +113,8 @@ class Answer(Struct, frozen=True, array_like=True):
     """The *failures*, by :func:`numbers_of_names`."""
     lacks_orders: bool = False
     """Whether it waits for the operators' orders, but not for connections."""
+    healthy_priority: int = 0
+    """Its priority while no tracked object fails; 0 from a version without it."""
 
     def condition_from(self, source: Address) -> Condition:
         """Return its condition, also of a version that sends only its problem."""

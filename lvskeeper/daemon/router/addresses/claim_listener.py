@@ -134,6 +134,8 @@ class ClaimListener(Component):
             runtime = self._held.get(place)
             if runtime is None or not self._instances.is_master(runtime.key):
                 continue
+            # The claim may be that of a master that cannot send adverts.
+            self._driver.execute(self._election.introduce(runtime.key, now), now)
             instance = self._instances.machines[runtime.key]
             last = LastAdvert(runtime.last_sent_at, instance.spec.interval)
             reaction = self._claims.on_claim(
