@@ -9,11 +9,11 @@ import pytest
 from sim.election.code import code_of
 from sim.election.findings import FINDINGS
 from sim.election.judge import MIXED, MIXED_VERSIONS, SETUPS, stories_of, verdict
-from sim.election.limits import LIMITS
-from sim.election.setups import Setup
+from sim.election.limits import LAST_ALONE, LIMITS
+from sim.election.setups import SERVICE, Setup
 from sim.election.story import play, simulate
 from support.paths import ROOT
-from support.versions import BEFORE_ONE_ORDER
+from support.versions import BEFORE_INTRODUCTIONS, BEFORE_ONE_ORDER
 
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.machine.timers import OWNER
@@ -38,7 +38,8 @@ def test_the_stories_that_a_release_has_lost(finding):
 @pytest.mark.parametrize("finding", FINDINGS)
 def test_the_judge_finds_the_faults_of_a_release_that_had_them(finding):
     setup, story = FINDINGS[finding]
-    assert verdict(replace(setup, versions=(BEFORE_ONE_ORDER,) * 3), story)
+    found = verdict(replace(setup, versions=(BEFORE_ONE_ORDER,) * 3), story)
+    assert [violation for violation, limit in found if limit != LAST_ALONE]
 
 
 @pytest.mark.parametrize(
@@ -91,11 +92,58 @@ def test_a_reason_against_a_director_counts_only_while_its_peer_can_serve(weight
     assert outcome.outage < 4
 
 
-@pytest.mark.parametrize("weight", ["2", "-20"])
-def test_a_mute_master_yields_to_a_peer_that_is_further_below_it_than_its_weight(weight):
-    assert [it.name for it in play(Setup(weight=weight), "sends_no_adverts@a").site.holders] == [
-        "b"
-    ]
+@pytest.mark.parametrize("weight", ["2", "-20", "-30", "-40", "30"])
+@pytest.mark.parametrize(
+    ("setup", "story"),
+    [
+        (Setup(), "sends_no_adverts@a"),
+        (Setup(cloud=True), "sends_no_adverts@a"),
+        (Setup(layout="group"), "sends_no_adverts@a"),
+        (Setup(), "stop@a sends_no_adverts@a restart@a"),
+    ],
+    ids=str,
+)
+def test_a_mute_master_yields_to_a_healthy_peer_whatever_its_weight_is(setup, story, weight):
+    outcome = play(replace(setup, weight=weight), story)
+    assert ([it.name for it in outcome.site.holders], outcome.outage) == (["b"], 0)
+
+
+@pytest.mark.parametrize(
+    "setup", [Setup(weight="-30"), Setup(versions=("current", "keepalived"))], ids=str
+)
+def test_a_mute_master_keeps_the_clients_from_a_peer_that_was_never_seen_well(setup):
+    assert play(setup, "program_dies@b sends_no_adverts@a").outage == 0
+
+
+@pytest.mark.parametrize("fault", ["no_adverts@a", "closed_in@a"])
+def test_a_director_remembers_its_failed_service_when_it_receives_no_reports(fault):
+    outcome = play(Setup(weight=SERVICE), f"program_dies@a {fault}")
+    assert (outcome.served[-1][1], outcome.outage < 1.5) == ("b", True)
+
+
+def test_a_director_with_a_failed_service_still_replaces_a_dead_peer():
+    outcome = play(Setup(weight=SERVICE), "program_dies@a power_off@b")
+    assert [it.name for it in outcome.site.holders] == ["a"]
+    assert play(Setup(weight=SERVICE), "program_dies@a power_off@b repair@a").outage == 0
+
+
+@pytest.mark.parametrize(
+    ("setup", "story"),
+    [
+        (Setup(), "carrier_flaps@a switch_drops_sent_ip@a"),
+        (Setup(cloud=True, watch=True), "sends_no_adverts@a isolated@b"),
+    ],
+    ids=str,
+)
+@pytest.mark.long
+def test_a_first_fault_that_only_favours_plain_vrrp_is_no_violation(setup, story):
+    assert [limit for _, limit in verdict(setup, story)] == [LAST_ALONE]
+
+
+@pytest.mark.long
+def test_the_judge_finds_an_outage_that_needs_both_faults():
+    setup = Setup(weight=SERVICE, versions=(BEFORE_INTRODUCTIONS,) * 3)
+    assert unexplained(setup, "program_dies@a no_adverts@a")
 
 
 def test_a_mute_director_stays_out_of_a_handover_between_two_others():
@@ -118,7 +166,7 @@ def test_flaps_hold_a_director_back_only_for_a_master_that_gets_the_clients(setu
 
 def test_the_manual_names_each_limit():
     manual = " ".join((ROOT / "docs/limits/pair.md").read_text().split())
-    assert [name for name in LIMITS if f"| {name} |" not in manual] == []
+    assert [name for name in (*LIMITS, LAST_ALONE) if f"| {name} |" not in manual] == []
 
 
 @pytest.mark.parametrize("finding", FINDINGS)

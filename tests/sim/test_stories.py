@@ -5,7 +5,7 @@ from itertools import pairwise
 import pytest
 from sim.node import Node
 from sim.pairs import FAST, FIRST, pair
-from sim.world import LOOP_LAG, MAX_DELAY, World
+from sim.world import LOOP_LAG, MAX_DELAY, STRANGER, World
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.spec import AnnounceSpec, InstanceSpec
@@ -191,3 +191,18 @@ def test_two_masters_that_receive_no_adverts_stop_answering_each_other(seed: int
     world.run(300)
     assert world.masters(FIRST) == ["n1", "n2"]
     assert world.moves == moves
+
+
+@pytest.mark.parametrize("after_advert", [0.05, 0.5])
+@pytest.mark.parametrize("watch_begins", [-1.0, -0.05, 0.05, 0.1, 0.4])
+def test_a_strangers_claim_is_answered_in_time_wherever_the_watch_begins(
+    after_advert, watch_begins
+):
+    world = running(1, last_advert=True)
+    claimed = world.nodes[0].sent[FIRST] + 30 + after_advert
+    world.at(claimed + watch_begins - world.bound, world.disturb)
+    world.at(claimed, lambda: world.claim(FIRST))
+    world.run(claimed - world.now + 0.001)
+    while world.caches[FIRST] == STRANGER:
+        world.run(0.005)
+    assert world.now - claimed <= 1.3

@@ -12,7 +12,7 @@ from unittest import mock
 import msgspec
 from sim.election.kernel import STAND_INS
 from support.paths import ROOT
-from support.versions import BEFORE_ONE_ORDER, unpack
+from support.versions import BEFORE_ONE_ORDER, BEFORE_RESOURCE_TURNS, unpack
 
 CURRENT = "current"
 RELEASES = ROOT / ".cache/versions"
@@ -50,7 +50,7 @@ class Code:
         package = "lvskeeper" if version == CURRENT else _package_of(version)
         for name, path in (MODULES | own_modules).items():
             setattr(self, name, importlib.import_module(f"{package}.{path}"))
-        self._is_release = version != CURRENT
+        self._has_short_units = version in {BEFORE_ONE_ORDER, BEFORE_RESOURCE_TURNS}
         self._shell = [
             it for name, it in sys.modules.items() if f"{package}.daemon.router." in name
         ]
@@ -64,7 +64,7 @@ class Code:
     def adopt(self, spec):
         """Return *spec* as the router gets it from its supervisor."""
         fields = msgspec.json.decode(msgspec.json.encode(spec))
-        if self._is_release and fields["watch"]:
+        if self._has_short_units and fields["watch"]:
             watch = fields["watch"]["spec"]
             watch["units"] = [(members, links) for members, links, *_ in watch["units"]]
         return msgspec.json.decode(msgspec.json.encode(fields), type=self.specs.RouterSpec)
