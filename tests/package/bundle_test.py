@@ -8,6 +8,7 @@ from ipaddress import ip_network
 
 import pytest
 from support.kernel.toa import place
+from support.package.build_lock import CHECKOUT, locked
 from support.package.conf_sites import Site
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS
@@ -74,7 +75,8 @@ CHROMIUM = [
 
 
 def test_it_serves_under_its_units_and_apache_sees_the_client(release, tmp_path):
-    built = subprocess.run([ROOT / "packaging/bundle.sh"], check=True, stdout=subprocess.PIPE)
+    with locked(CHECKOUT):
+        built = subprocess.run([ROOT / "packaging/bundle.sh"], check=True, stdout=subprocess.PIPE)
     disk = disk_with(ROOT / built.stdout.decode().splitlines()[-1], release)
     with installed_director(disk, SITE) as network, place(tmp_path) as room:
         shared = network.vm.run("find /opt/lvskeeper/share -type f -printf '%f '").split()

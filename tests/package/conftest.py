@@ -1,13 +1,12 @@
 """What the tests of the packages share: the Debian package, built once."""
 
 import os
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.package.debian_box import ROOT, host_release
-from support.package.debian_builds import package_of
+from support.package.debian_box import host_release
+from support.package.debian_builds import package_of, package_of_checkout
 from support.package.debian_disk import Disk, disk_with
 from support.package.debian_vm import booted_once
 
@@ -15,12 +14,7 @@ from support.package.debian_vm import booted_once
 @pytest.fixture(scope="session")
 def package() -> Path:
     given = os.environ.get("LVSKEEPER_DEB")
-    if given:
-        return Path(given)
-    done = subprocess.run(
-        [ROOT / "packaging/deb.sh"], check=True, stdout=subprocess.PIPE, text=True
-    )
-    return ROOT / done.stdout.splitlines()[-1]
+    return Path(given) if given else package_of_checkout()
 
 
 @pytest.fixture(scope="session")

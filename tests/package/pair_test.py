@@ -23,6 +23,9 @@ pytestmark = [
 ]
 
 SECTION = section("guides/join", "Set it up")
+# These read prose, which repeats no package test. At the import, `make test` checks them.
+ON_ONE, ON_TWO = SECTION.split("On lb2", 1)
+INCLUDE = re.search(r"`(include .*?)`", SECTION)[1]
 PREPARATION = (
     "apt-get install -y conntrackd firewalld ufw && systemctl disable conntrackd firewalld"
 )
@@ -51,14 +54,12 @@ def pair(disk):
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
         one = network.vm
         set_up_machine(two, site(2))
-        on_one, _, on_two = SECTION.partition("On lb2")
-        include = re.search(r"`(include .*?)`", SECTION)[1]
-        text = f"{FIRST_CONFIGURATION}{include}\n{STATE_SYNC}"
+        text = f"{FIRST_CONFIGURATION}{INCLUDE}\n{STATE_SYNC}"
         one.write({"/etc/lvskeeper/lvskeeper.conf": text})
-        one.run(f"cd /root; {commands(on_one)}")
+        one.run(f"cd /root; {commands(ON_ONE)}")
         packed = one.run("tar -cz -C /root/lvskeeper-pair lb2 | base64")
         two.write({"/root/lvskeeper.conf": text, "/root/packed": packed})
-        two.run(f"cd /root; base64 -d packed | tar -xz; {commands(on_two)}")
+        two.run(f"cd /root; base64 -d packed | tar -xz; {commands(ON_TWO)}")
         yield network, one, two
         sys.stdout.write(two.run("journalctl -b -u lvskeeper -o cat"))
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
+from support.package.build_lock import CHECKOUT, locked
 from support.package.debian_box import ROOT, Machine
 from support.package.machine_queries import (
     CONFIG,
@@ -27,7 +28,7 @@ from support.package.machine_queries import (
     with_director,
 )
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.root, pytest.mark.in_order, pytest.mark.timeout(1200)]
 
 SPEC = ROOT / "packaging/lvskeeper.spec"
 PYTHON = "python{}.{}".format(*sys.version_info)
@@ -84,7 +85,8 @@ def first(tmp_path_factory: pytest.TempPathFactory) -> Release:
     folder = tmp_path_factory.mktemp("rpm")
     tree = folder / "tree"
     tree.mkdir()
-    made = built(SPEC, ROOT, folder / "top")
+    with locked(CHECKOUT):
+        made = built(SPEC, ROOT, folder / "top")
     with made.open("rb") as file:
         archive = subprocess.run(["rpm2archive", "-"], check=True, stdin=file, capture_output=True)
     subprocess.run(["tar", "-xzC", tree], check=True, input=archive.stdout)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import IO, Final, Self
 
+from support.package.build_lock import locked
 from support.package.clean_debian import bootstrap, enter
 from support.package.container import Container
 from support.paths import ROOT
@@ -27,11 +28,12 @@ def host_release() -> str:
 def base(release: str) -> Path:
     """Return a tar file of the smallest Debian, similar to the image debian:RELEASE-slim."""
     file = ROOT / f".cache/base-{release}.tar"
-    if not file.exists():
-        with tempfile.TemporaryDirectory(prefix="lvskeeper-base-") as folder:
-            made = Path(folder) / "made"
-            bootstrap(release, made)
-            _pack(made, file)
+    with locked(file.name):
+        if not file.exists():
+            with tempfile.TemporaryDirectory(prefix="lvskeeper-base-") as folder:
+                made = Path(folder) / "made"
+                bootstrap(release, made)
+                _pack(made, file)
     return file
 
 
@@ -54,19 +56,23 @@ class Machine(Container):
     def __enter__(self) -> Self:
         self.root.mkdir()
         cache = ROOT / f".cache/chroot-{self._release}.tar"
-        whole = cache.exists()
-        start = cache if whole else base(self._release)
-        subprocess.run(["tar", "-xpf", start, "-C", self.root], check=True)
+        with locked(cache.name):
+            if not cache.exists():
+                self._unpack(base(self._release))
+                self.install(*PACKAGES)
+                self.chroot("apt-get", "clean")
+                _pack(self.root, cache)
+                return self
+        self._unpack(cache)
+        return self
+
+    def _unpack(self, file: Path) -> None:
+        subprocess.run(["tar", "-xpf", file, "-C", self.root], check=True)
         shutil.copy("/etc/resolv.conf", self.root / "etc/resolv.conf")
         # Nothing is started before systemd runs
         guard = self.root / "usr/sbin/policy-rc.d"
         guard.write_text("#!/bin/sh\nexit 101\n")
         guard.chmod(0o755)
-        if not whole:
-            self.install(*PACKAGES)
-            self.chroot("apt-get", "clean")
-            _pack(self.root, cache)
-        return self
 
     def __exit__(self, *_: object) -> None:
         self.halt()

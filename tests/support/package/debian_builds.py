@@ -1,5 +1,6 @@
 """Debian packages of lvskeeper, of any commit and for any release, built once."""
 
+import hashlib
 import platform
 import re
 import shutil
@@ -8,6 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
+from support.package.build_lock import CHECKOUT, locked
 from support.package.clean_debian import clone_into
 from support.package.debian_box import Machine, host_release
 from support.paths import ROOT
@@ -15,14 +17,39 @@ from support.paths import ROOT
 CACHE: Final = ROOT / ".cache/service"
 
 
+def package_of_checkout() -> Path:
+    """Return what packaging/deb.sh builds from the present files, also uncommitted ones."""
+    names = _git("-C", ROOT, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    state = hashlib.sha256(_git("-C", ROOT, "rev-parse", "HEAD").encode())
+    for name in names.split("\0"):
+        if (ROOT / name).is_file():
+            state.update(f"{name} {(ROOT / name).stat().st_mtime_ns}".encode())
+    folder = CACHE / f"checkout-{state.hexdigest()[:12]}"
+    with locked(CHECKOUT):
+        if not folder.exists():
+            command = [ROOT / "packaging/deb.sh"]
+            done = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True)
+            built = ROOT / done.stdout.splitlines()[-1]
+            # A copy, because the next build removes the packages in dist/
+            (draft := folder.with_suffix(".new")).mkdir(parents=True, exist_ok=True)
+            for file in (built, drop_in_of(built)):
+                shutil.copy(file, draft)
+            draft.rename(folder)
+    (package,) = folder.glob("lvskeeper_*.deb")
+    return package
+
+
 def package_of(commit: str, release: str) -> Path:
     """Return what ``make package`` builds from *commit* in *release*."""
     commit = _git("-C", ROOT, "rev-parse", "--short=12", f"{commit}^{{commit}}")
     file = CACHE / f"lvskeeper-{release}-{commit}.deb"
-    if file.exists():
-        return file
+    with locked(file.name):
+        return file if file.exists() else _build(commit, release, file)
+
+
+def _build(commit: str, release: str, file: Path) -> Path:
     CACHE.mkdir(parents=True, exist_ok=True)
-    log = CACHE / f"build-{release}.log"
+    log = file.with_suffix(".log")
     with log.open("w") as output:
         if release == host_release() and platform.freedesktop_os_release()["ID"] == "debian":
             with tempfile.TemporaryDirectory(prefix="lvskeeper-build-") as clone:

@@ -4,10 +4,12 @@ import hashlib
 import shutil
 import subprocess
 import sys
+import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from support.package.build_lock import locked
 from support.package.clean_debian import clone_into
 from support.package.debian_box import Machine
 from support.package.debian_builds import CACHE
@@ -16,6 +18,8 @@ from lvskeeper.lab.vm.boot import initramfs, module_files, unpack_kernel
 
 KEPT_DISKS: Final = 4
 """Of each release. Every build of the package has a disk of its own."""
+MIN_AGE: Final = 3 * 3600
+"""Seconds for which a job that runs beside this one may still boot from a disk."""
 MODULES: Final = (
     "virtio_pci", "virtio_blk", "virtio_console", "virtio_net", "crc32c_generic", "ext4",
 )  # fmt: skip
@@ -80,38 +84,56 @@ def disk_with(package: Path, release: str, script: str = "", files: Path | None 
     The booted machine cannot download anything. A *script* can: it runs before the first boot, and
     finds a clone of the current commit in /root/lvskeeper. The folder *files* is copied to /.
     """
-    kernel = _kernel(release)
+    with locked(f"kernel-{release}"):
+        kernel = _kernel(release)
+        _write_initramfs(kernel)
     recipe = package.read_bytes() + Path(__file__).read_bytes() + f"{script}{files}".encode()
     key = hashlib.sha256(recipe).hexdigest()[:12]
     image = CACHE / f"disk-{release}-{key}.ext4"
-    if script or files or not image.exists():
-        with Machine(release) as machine:
-            if package.suffix == ".deb":
-                shutil.copy(package, machine.root / "tmp/package.deb")
-                machine.install("--install-recommends", "/tmp/package.deb")
-            else:
-                machine.install("iproute2", "kmod", "nftables")
-                # Debian's iproute2 needs libbpf, and the bundle must not.
-                machine.chroot("sh", "-ec", HIDE_LIBBPF)
-                _run("tar", "-xf", package, "-C", machine.root)
-            if script:
-                clone_into(machine.root)
-                assert machine.enter("sh", "-ec", script, log=sys.stderr) == 0, "the script failed"
-            if files:
-                _run("cp", "-aT", files, machine.root)
-            machine.chroot("sh", "-c", "apt-get clean; rm -rf /tmp/* /var/lib/apt/lists/*")
-            _make_bootable(machine, kernel)
-            draft = image.with_suffix(".new")
-            draft.unlink(missing_ok=True)
-            _run("mkfs.ext4", "-q", "-O", "^metadata_csum", "-d", machine.root, draft, "4G")
-            draft.replace(image)
-    image.touch()
-    disks = sorted(CACHE.glob(f"disk-{release}-*.ext4"), key=lambda one: -one.stat().st_mtime)
-    for old in disks[KEPT_DISKS:]:
-        old.unlink()
-    (modules,) = (kernel / "modules").iterdir()
-    (kernel / "initramfs").write_bytes(initramfs(INIT, module_files(modules, MODULES)))
+    with locked(image.name):
+        if script or files or not image.exists():
+            with Machine(release) as machine:
+                _install(machine, package, script, files)
+                _make_bootable(machine, kernel)
+                draft = image.with_suffix(".new")
+                draft.unlink(missing_ok=True)
+                _run("mkfs.ext4", "-q", "-O", "^metadata_csum", "-d", machine.root, draft, "4G")
+                draft.replace(image)
+        image.touch()
+    _remove_old_disks(release)
     return Disk(image, kernel / "vmlinux", kernel / "initramfs")
+
+
+def _install(machine: Machine, package: Path, script: str, files: Path | None) -> None:
+    if package.suffix == ".deb":
+        shutil.copy(package, machine.root / "tmp/package.deb")
+        machine.install("--install-recommends", "/tmp/package.deb")
+    else:
+        machine.install("iproute2", "kmod", "nftables")
+        # Debian's iproute2 needs libbpf, and the bundle must not.
+        machine.chroot("sh", "-ec", HIDE_LIBBPF)
+        _run("tar", "-xf", package, "-C", machine.root)
+    if script:
+        clone_into(machine.root)
+        assert machine.enter("sh", "-ec", script, log=sys.stderr) == 0, "the script failed"
+    if files:
+        _run("cp", "-aT", files, machine.root)
+    machine.chroot("sh", "-c", "apt-get clean; rm -rf /tmp/* /var/lib/apt/lists/*")
+
+
+def _write_initramfs(kernel: Path) -> None:
+    (modules,) = (kernel / "modules").iterdir()
+    draft = kernel / "initramfs.new"  # another job may be booting from the old file
+    draft.write_bytes(initramfs(INIT, module_files(modules, MODULES)))
+    draft.replace(kernel / "initramfs")
+
+
+def _remove_old_disks(release: str) -> None:
+    with locked(f"disks-{release}"):
+        disks = sorted(CACHE.glob(f"disk-{release}-*.ext4"), key=lambda one: -one.stat().st_mtime)
+        for old in disks[KEPT_DISKS:]:
+            if time.time() - old.stat().st_mtime > MIN_AGE:
+                old.unlink()
 
 
 def _make_bootable(machine: Machine, kernel: Path) -> None:
