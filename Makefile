@@ -13,6 +13,7 @@ list = awk -F ':.*$(1) ' '/^[a-z-]+:.* $(1) / { printf "make %-13s %s\n", $$1, $
 
 help:
 	@$(call list,###)
+	@printf '\nOne stretch of `make release`: STRETCH=daemon, packages or searches. Searches take SIZE=full and SEED=N.\n'
 	@printf '\nOne part of `make release`, and the changes that need it:\n'
 	@awk -F '"' '/^    Part\(/ { printf "  PART=%-11s %s\n", $$2, $$4 }' tests/release/parts.py
 	@printf '\nOther targets:\n'
@@ -27,8 +28,9 @@ test: ready-test ### before a commit: lint, the tests that depend only on the co
 integration: ready-integration ### after a change of the daemon: real clocks, other programs, more on IPVS (27 minutes)
 	@$(AS_ROOT) packaging/test.sh integration
 
-release: ready-release ### before a release: all that CI does not run; it goes on where it was interrupted (hours)
-	@exec $(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m release $(PART) $(PARTS)
+release: ready-release ### before a release: all that CI does not run, unless it has passed with the same inputs (hours)
+	@exec $(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m release $(PART) $(PARTS) \
+		$(STRETCH:%=--stretch=%) $(SIZE:%=--size=%) $(SEED:%=--seed=%)
 
 demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 to 4 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo

@@ -1,6 +1,6 @@
 """Scripts find under the name keepalived what they find under keepalived.
 
-LVSKEEPER_COMMANDS sets the number of commands; `make release` runs 500.
+LVSKEEPER_COMMANDS sets the number of commands, and LVSKEEPER_SEED the first file.
 """
 
 import json
@@ -23,6 +23,7 @@ KEEPALIVED = shutil.which("keepalived")
 LVSKEEPER = Path(sys.executable).with_name("lvskeeper")
 SIZE = 50
 COUNT = int(os.environ.get("LVSKEEPER_COMMANDS", "0"))
+FIRST_SEED = int(os.environ.get("LVSKEEPER_SEED", "0"))
 STATUS = ("Umask", "Uid", "Gid", "SigBlk", "SigIgn", "CapEff", "CapAmb", "NoNewPrivs")
 
 pytestmark = [
@@ -75,6 +76,10 @@ def with_differences(facts, own, keyword):
     return facts, changes.keys()
 
 
+def seeds(first, count):
+    return range(first, first + count)
+
+
 def compare(seed, size, kind):
     file = File(seed, size, lvs=kind == "lvs")
     with ThreadPoolExecutor() as pool:
@@ -94,12 +99,12 @@ def test_the_files_have_each_keyword_of_keepalived():
     assert used == {name for name, keyword in COMMANDS.items() if "K" in keyword.origin}
 
 
-@pytest.mark.parametrize("seed", range(max(3, COUNT * 7 // 10 // SIZE)))
+@pytest.mark.parametrize("seed", seeds(FIRST_SEED, max(3, COUNT * 7 // 10 // SIZE)))
 def test_scripts_of_vrrp(seed):
     compare(seed, SIZE, "vrrp")
 
 
 @pytest.mark.ipvs
-@pytest.mark.parametrize("seed", range(100, 100 + max(1, COUNT * 3 // 10 // SIZE)))
+@pytest.mark.parametrize("seed", seeds(FIRST_SEED + 100, max(1, COUNT * 3 // 10 // SIZE)))
 def test_scripts_of_virtual_servers(seed):
     compare(seed, SIZE if COUNT else 0, "lvs")

@@ -31,12 +31,10 @@ def main():
     parser.add_argument("trials", nargs="*", metavar="FAULT[@master|@backup][+FAULT]")
     parser.add_argument("--seed", type=int, default=1, help="of the random trials")
     parser.add_argument("--count", type=int, default=TRIALS, help="of the random trials")
-    parser.add_argument("--half", type=int, choices=(1, 2), help="run every second trial")
     options = parser.parse_args()
     trials = options.trials or [
         *itertools.islice(random_trials(random.Random(options.seed)), options.count)
     ]
-    trials = trials[options.half - 1 :: 2] if options.half else trials
     try:
         faults = sum(len(parse(trial)) for trial in trials)
     except KeyError as error:

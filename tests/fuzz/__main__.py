@@ -1,4 +1,4 @@
-"""A million inputs for lexer, directives and builder: ``make release PART=parser``.
+"""Random inputs for lexer, directives and builder: ``make release PART=parser``.
 
 Inputs are random mutations of the files that :mod:`fuzz.seeds` gathers. An input with a new
 diagnostic is kept and mutated further, so the results guide the search. An input that raises or

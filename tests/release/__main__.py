@@ -1,4 +1,4 @@
-"""`python -m release [PART...]`, as root in the checkout."""
+"""`python -m release [--stretch NAME] [PART...]`, as root in the checkout."""
 
 import sys
 

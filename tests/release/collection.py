@@ -1,5 +1,6 @@
 """Finds the tests that CI does not run. It is also the pytest plugin that lists them."""
 
+import json
 import subprocess
 import sys
 from typing import NamedTuple
@@ -11,7 +12,9 @@ PREFIX = "release\t"
 
 class LongTest(NamedTuple):
     node: str
-    needs_ipvs: bool
+    needs_ipvs: bool = False
+    in_order: bool = False
+    """Whether it builds on the earlier tests of its file."""
 
     @property
     def file(self) -> str:
@@ -20,13 +23,15 @@ class LongTest(NamedTuple):
 
 def pytest_collectreport(report):
     if report.skipped:  # the whole file; its job reports the reason
-        print(f"{PREFIX}0\t{report.nodeid}")
+        print(PREFIX + json.dumps(LongTest(report.nodeid)))
 
 
 def pytest_collection_finish(session):
     for item in session.items:
-        if item.get_closest_marker("long") or item.path.name.endswith(PACKAGE_TESTS):
-            print(f"{PREFIX}{item.get_closest_marker('ipvs') is not None:d}\t{item.nodeid}")
+        markers = {marker.name for marker in item.iter_markers()}
+        if "long" in markers or item.path.name.endswith(PACKAGE_TESTS):
+            test = LongTest(item.nodeid, "ipvs" in markers, "in_order" in markers)
+            print(PREFIX + json.dumps(test))
 
 
 def collect() -> list[LongTest]:
@@ -40,5 +45,5 @@ def collect() -> list[LongTest]:
     if done.returncode:
         errors = [line for line in lines if not line.startswith((PREFIX, "tests/"))]
         sys.exit("\n".join([*errors, "release: pytest cannot collect the tests"]))
-    rows = (line.split("\t") for line in lines if line.startswith(PREFIX))
-    return [LongTest(node, ipvs == "1") for _, ipvs, node in rows]
+    rows = (line.removeprefix(PREFIX) for line in lines if line.startswith(PREFIX))
+    return [LongTest(*json.loads(row)) for row in rows]

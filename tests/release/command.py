@@ -1,31 +1,30 @@
-"""`make release`: runs what CI does not, except the jobs that have passed for the present code."""
+"""`make release`: runs what CI does not, except the tasks that have passed with these inputs."""
 
+import argparse
 import fcntl
 import os
 import signal
 import subprocess
 import sys
 import tempfile
-from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
 
-from release import jobs, runner
+from release import record
 from release.collection import collect
-from release.parts import Files, Part, files_of
-from release.results import Record, report
+from release.jobs import VM_PACKAGES, jobs_of
+from release.parts import Part, Stretch
+from release.runner import Queue
+from release.table import report
+from release.tasks import Planner, SearchOptions, Task
 from support.paths import ROOT, TESTS
 
-INTERRUPTED = 130
+USAGE, INTERRUPTED = 2, 130
 
 
 def main(words: Sequence[str], parts: tuple[Part, ...]) -> int:
-    """Run the *parts* that *words* name, or all; return the exit status."""
-    names = " ".join(words).replace(",", " ").lower().split()
-    known = [part.name for part in parts]
-    if unknown := set(names).difference(known):
-        print(f"release: there is no part {min(unknown)}; use {', '.join(known)}", file=sys.stderr)
-        return 2
+    """Run what the command line *words* choose of the *parts*; return the exit status."""
+    options = _parse(words, parts)
     _prepare_process()
     Path(".cache").mkdir(exist_ok=True)
     with Path(".cache/release.lock").open("w") as lock:
@@ -35,7 +34,7 @@ def main(words: Sequence[str], parts: tuple[Part, ...]) -> int:
             sys.exit("release: it runs already in this checkout; wait for it, or use another clone")
         try:
             with tempfile.TemporaryDirectory(prefix="lvskeeper-release-", dir="/var/tmp") as folder:
-                return _run(names or known, parts, Path(folder, "root.img"))
+                return _run(options, parts, Path(folder, "root.img"))
         except KeyboardInterrupt:
             return INTERRUPTED
         except BrokenPipeError:  # Ctrl-C has also ended the reader, such as tee
@@ -43,6 +42,28 @@ def main(words: Sequence[str], parts: tuple[Part, ...]) -> int:
             return INTERRUPTED
         finally:
             subprocess.run([ROOT / "packaging/restore-owner.sh"], check=False)
+
+
+def _parse(words: Sequence[str], parts: tuple[Part, ...]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="release", description=__doc__)
+    parser.add_argument("parts", nargs="*", metavar="PART", help="default: all")
+    parser.add_argument("--stretch", default="", help="daemon, packages or searches; default: all")
+    parser.add_argument("--size", choices=("budget", "full"), help="of the searches")
+    parser.add_argument("--seed", type=int, help="of the searches; default: by the product's code")
+    options = parser.parse_args(words)
+    options.parts = _chosen("part", " ".join(options.parts), [part.name for part in parts])
+    options.stretches = _chosen("stretch", options.stretch, [*map(str, Stretch)])
+    return options
+
+
+def _chosen(kind: str, text: str, known: list[str]) -> list[str]:
+    names = text.replace(",", " ").lower().split()
+    if unknown := set(names).difference(known):
+        print(
+            f"release: there is no {kind} {min(unknown)}; use {', '.join(known)}", file=sys.stderr
+        )
+        sys.exit(USAGE)
+    return names or known
 
 
 def _prepare_process() -> None:
@@ -58,40 +79,32 @@ def _prepare_process() -> None:
     os.environ.update(PYTHONPATH=str(TESTS), PYTHONUNBUFFERED="1")
 
 
-def _plan(parts: tuple[Part, ...], image: Path) -> dict[str, list[jobs.Job]]:
-    """Return the jobs of each part."""
+def _run(options: argparse.Namespace, parts: tuple[Part, ...], image: Path) -> int:
+    def chosen(tasks: Sequence[Task]) -> list[Task]:
+        return [
+            task
+            for task in tasks
+            if task.part in options.parts and str(task.stretch) in options.stretches
+        ]
+
     print("== collecting the tests")
-    tests, planned = defaultdict(list), {part.name: [] for part in parts}
-    for test in collect():
-        tests[files_of(test.file, parts)].append(test)
-    if left := sorted({test.file for test in tests[None]}):
-        sys.exit(f"release: no part has {', '.join(left)}; add that to tests/release/parts.py")
-    for part in parts:
-        for entry in part.work:
-            if isinstance(entry, Files):
-                planned[part.name] += jobs.of_files(part, entry, tests[entry], image)
-            else:
-                planned[part.name].append(jobs.of_program(part, entry, image))
-    return planned
-
-
-def _run(names: Sequence[str], parts: tuple[Part, ...], image: Path) -> int:
-    record, planned = Record(), _plan(parts, image)
-    print(f"== the logs are in {record.folder}; remove that folder to run everything again")
+    planner = Planner(parts, collect(), SearchOptions(options.size == "full", options.seed))
+    if not (tasks := chosen(planner.tasks())):
+        print("release: these parts have nothing in that stretch", file=sys.stderr)
+        return USAGE
+    left = record.left_of(tasks)
+    jobs = jobs_of(left, image)
+    print(f"== {len(left)} of {len(tasks)} tests and programs must run, in {len(jobs)} jobs")
+    print(f"== logs and results are in {record.FOLDER}; remove it to run everything again")
     try:
-        for number, name in enumerate(names, 1):
-            left = [job for job in planned[name] if not record.has_passed(job.name)]
-            state = f"{len(left)} of {len(planned[name])} jobs to run" if left else "has passed"
-            print(f"== part {number} of {len(names)}, {name}: {state}")
-            if not image.exists() and any(str(image) in job.command for job in left):
-                write_image = [sys.executable, "-m", "root_image", image, *jobs.VM_PACKAGES]
-                subprocess.run(write_image, check=True)
-            runner.run(left, record)
+        if any(str(image) in job.command for job in jobs):
+            subprocess.run([sys.executable, "-m", "root_image", image, *VM_PACKAGES], check=True)
+        if changed := Queue(jobs, planner.tasks).run():
+            print(f"== an edit has changed the inputs of {changed} of them; run the command again")
     except KeyboardInterrupt:
-        print("\n== interrupted; the same command goes on with the jobs that have not passed")
+        print("\n== interrupted; the same command goes on with what has not passed")
         raise
-    except runner.CodeChangedError as file:
-        print(f"== stopped, because a file has changed: {file}; edit in another clone meanwhile")
     finally:
-        print(report(record, {name: [job.name for job in planned[name]] for name in planned}))
-    return int(not all(record.has_passed(job.name) for name in names for job in planned[name]))
+        tasks = planner.tasks()
+        print(report([part.name for part in parts], tasks))
+    return 0 if all(map(record.is_done, chosen(tasks))) else 1

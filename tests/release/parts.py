@@ -5,6 +5,17 @@ from enum import Enum, auto
 from fnmatch import fnmatch
 
 
+class Stretch(Enum):
+    """What one command can run in a sitting; the value is the aim in minutes, on two cores."""
+
+    DAEMON = 120
+    PACKAGES = 140
+    SEARCHES = 50
+
+    def __str__(self) -> str:
+        return self.name.lower()
+
+
 class Load(Enum):
     """What a job needs of the machine, and so what may run beside it."""
 
@@ -37,20 +48,51 @@ class Program:
 
 
 @dataclass(frozen=True)
+class Search:
+    """A program that tries random cases.
+
+    Its command has `{seed}` and `{size}`, or `{last}` for the last of *size* seeds.
+    """
+
+    name: str
+    command: str
+    budget: int
+    """Its usual size. A number of cases, so that a repeat tries the same ones on any machine."""
+    full: int
+    """Its size with `SIZE=full`."""
+    load: Load = Load.ONE_PROCESSOR
+    in_vm: bool = False
+
+    def program(self, seed: int, size: int) -> Program:
+        command = self.command.format(seed=seed, size=size, last=seed + size - 1)
+        return Program(self.name, command, self.load, self.in_vm)
+
+
+@dataclass(frozen=True)
 class Part:
     name: str
     change: str
     """What a contributor has changed who needs it."""
-    work: tuple[Files | Program, ...]
-    """In the order of the start, so the longest comes first."""
+    work: tuple[Files | Program | Search, ...]
 
 
-SCHEDULES = "LVSKEEPER_SCHEDULES=34000 pytest --hypothesis-profile=night"
+SCHEDULES = (
+    "LVSKEEPER_SCHEDULES={size} pytest --hypothesis-profile=night --hypothesis-seed={seed} "
+    "tests/sim/test_schedules.py -m hypothesis"
+)
 HALF = "any_routers or impaired"
 LINKS = (
+    "LVSKEEPER_SEED={seed} LVSKEEPER_LINK_SCHEDULES={size} pytest "
     "tests/sim/test_silent_links.py::test_random_schedules_end_with_one_master_that_has_its_links"
 )
-COMMANDS = "LVSKEEPER_COMMANDS=500 pytest tests/as_keepalived/test_scripts.py"
+COMMANDS = (
+    "LVSKEEPER_SEED={seed} LVSKEEPER_COMMANDS={size} pytest tests/as_keepalived/test_scripts.py"
+)
+TWINS = "LVSKEEPER_SEED={seed} LVSKEEPER_TWINS={size} pytest tests/twins/test_random_files.py"
+COPIES = "chaos.copies --seed {seed} --minutes {size} FNAT NAT"
+CHAOS = "chaos --seed {seed} --count {size}"
+SHARES = 4
+"""Of the election's matrix. They come last in the queue, and fill the processors that are left."""
 
 PARTS = (
     Part("vrrp", "the router, handover, watch_links, resources, clusters", (
@@ -75,12 +117,12 @@ PARTS = (
         Files("cases", "e2e/pair/test_state_sync_*"),
     )),
     Part("copies", "what state_sync sends or deletes", (
-        Program("all", "chaos.copies FNAT NAT DR"),
-        Program("all-delayed", "chaos.copies FNAT NAT DR --copy-after 1 --seed 2"),
+        Search("all", f"{COPIES} DR", 4, 30),
+        Search("all-delayed", f"{COPIES} DR --copy-after 1", 4, 30),
     )),
     Part("copies_nat", "the same, without IPVS's sync daemon", (
-        Program("nat", "chaos.copies FNAT NAT --seed 3"),
-        Program("nat-delayed", "chaos.copies FNAT NAT --copy-after 1 --seed 4"),
+        Search("nat", COPIES, 4, 30),
+        Search("nat-delayed", f"{COPIES} --copy-after 1", 4, 30),
     )),
     Part("operation", "reloads, status, metrics, trace, the manual, the laboratory", (
         Files("reload", "e2e/reload/*"),
@@ -88,40 +130,42 @@ PARTS = (
         Files("laboratory", "lab/* release/*", load=Load.ONE_PROCESSOR),
     )),
     Part("keepalived", "the drop-in, what must equal keepalived", (
-        Program("twins", "LVSKEEPER_TWINS=500 pytest tests/twins/test_random_files.py"),
-        Program("services", "differential", Load.WAITS),
+        Search("twins", TWINS, 100, 500),
+        Search("services", "differential {seed} {size}", 100, 500, Load.WAITS),
         Files("cases", "as_keepalived/* differential/* twins/* e2e/keepalived/*"),
     )),
     Part("scripts", "how and when scripts run", (
-        Program("timelines", "timelines 0 99"),
-        Program("commands", f"{COMMANDS} -m 'not ipvs'"),
-        Program("commands-vm", f"{COMMANDS} -m ipvs", in_vm=True),
+        Search("timelines", "timelines {seed} {last}", 16, 100),
+        Search("commands", f"{COMMANDS} -m 'not ipvs'", 200, 500),
+        Search("commands-vm", f"{COMMANDS} -m ipvs", 200, 500, in_vm=True),
     )),
     Part("parser", "keywords, the parser", (
-        Program("fuzz", "fuzz"),
+        Search("fuzz", "fuzz {size} --seed {seed}", 200_000, 1_000_000),
         Files("files", "config/*", load=Load.ONE_PROCESSOR),
     )),
     Part("schedules", "VRRP's state machine", (
-        Program("half-1", f"{SCHEDULES} tests/sim/test_schedules.py -k '{HALF}'"),
-        Program("half-2", f"{SCHEDULES} tests/sim/test_schedules.py -k 'not ({HALF})'"),
+        Search("half-1", f"{SCHEDULES} -k '{HALF}'", 4000, 34_000),
+        Search("half-2", f"{SCHEDULES} -k 'not ({HALF})'", 4000, 34_000),
     )),
     Part("links", "the rules of watch_links", (
-        Program("three", f"{SCHEDULES} {LINKS}[3]"),
-        Program("two", f"{SCHEDULES} {LINKS}[2]"),
+        Search("three", f"{LINKS}[3]", 200, 1700),
+        Search("two", f"{LINKS}[2]", 200, 1700),
     )),
     Part("elections", "who is master: the order, waits, watch_links", (
         Files("releases", "sim/*", load=Load.ONE_PROCESSOR),
-        Program("matrix", "sim.election.judge", Load.MACHINE),
+        *(
+            Program(f"matrix-{share}", f"sim.election.judge --jobs 1 --share {share}/{SHARES}")
+            for share in range(1, SHARES + 1)
+        ),
     )),
     Part("mutations", "a clause of the election, the order or resources", (
         Program("clauses", "mutations"),
     )),
     Part("chaos", "how features work together", (
-        Program("random-1", "chaos --half 1"),
-        Program("random-2", "chaos --half 2"),
+        Search("random-1", CHAOS, 8, 35),
+        Search("random-2", CHAOS, 8, 35),
         Files("known", "chaos/*"),
     )),
-    # These build into dist/ and .cache/, so each is one job
     Part("packages", "the .deb, the rpm, the container, the bundle, pipx, toa, resources", (
         Files("packages", "package/*", load=Load.ONE_PROCESSOR),
     )),

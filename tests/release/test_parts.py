@@ -3,10 +3,12 @@
 import re
 import subprocess
 
+from release import failed_seeds
 from release.collection import PACKAGE_TESTS
-from release.parts import PARTS, Files, Load, files_of
-from release.results import Result, minutes_of
+from release.parts import PARTS, Files, Load, Search, files_of
+from release.record import Run
 from release.runner import may_start
+from release.table import minutes_of
 from support.paths import ROOT, TESTS
 
 
@@ -34,7 +36,7 @@ def test_the_help_and_the_guide_begin_with_four_targets_and_have_each_part():
 
 def test_the_time_of_a_part_has_no_overlaps_and_no_pauses():
     spans = (0, 120), (30, 60), (60, 180), (6000, 6060)
-    assert minutes_of([Result(1, 0, [], [], *span) for span in spans]) == 4
+    assert minutes_of([Run("passed", "", [], "", *span) for span in spans]) == 4
 
 
 def test_nothing_runs_beside_a_job_that_needs_the_machine():
@@ -42,3 +44,16 @@ def test_nothing_runs_beside_a_job_that_needs_the_machine():
     assert may_start(Load.WAITS, [Load.ONE_PROCESSOR])
     assert not may_start(Load.MACHINE, [Load.WAITS])
     assert not may_start(Load.WAITS, [Load.MACHINE])
+
+
+def test_each_failed_seed_belongs_to_a_search_and_each_search_uses_its_seed(monkeypatch):
+    searches = {
+        f"{part.name}.{entry.name}": entry
+        for part in PARTS
+        for entry in part.work
+        if isinstance(entry, Search)
+    }
+    monkeypatch.chdir(ROOT)
+    failed_seeds.read(searches)
+    for search in searches.values():
+        assert len({search.program(*run) for run in ((1, 5), (2, 5), (1, 6))}) == 3

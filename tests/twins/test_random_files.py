@@ -1,6 +1,6 @@
 """Two keepalived, two lvskeeper and one of each agree on who has the addresses, whatever fails.
 
-LVSKEEPER_TWINS sets the number of random files; ``make release`` runs 500.
+LVSKEEPER_TWINS sets the number of random files, and LVSKEEPER_SEED the first one.
 """
 
 import os
@@ -27,6 +27,7 @@ PAIRS = (
 )
 """The programs of both directors."""
 FILES = int(os.environ.get("LVSKEEPER_TWINS", "0"))
+FIRST_SEED = int(os.environ.get("LVSKEEPER_SEED", "1000"))
 AT_ONCE = 20
 """Cases that run beside one another; they mostly wait."""
 BFD_PART = 10
@@ -35,7 +36,7 @@ BFD_PART = 10
 
 def chosen() -> Iterator[Case]:
     """Yield the cases to run."""
-    for seed in range(1000, 1000 + FILES):
+    for seed in range(FIRST_SEED, FIRST_SEED + FILES):
         case = make_case(seed, bfd=seed % BFD_PART == 0)
         case.programs = PAIRS[seed % len(PAIRS)]
         yield case
