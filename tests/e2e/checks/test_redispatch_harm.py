@@ -41,6 +41,8 @@ SYN = 0x02
 FORGED = "203.0.113.0/24"
 FLOOD_INTERVAL = 0.02
 """Seconds between two groups of 20 SYNs."""
+MAX_WAIT_FOR_THIRD_SYN = 3.5
+"""Seconds. A client sends its third SYN after three seconds, and its fourth after seven."""
 
 
 def netem(space, device, setting):
@@ -105,8 +107,13 @@ def test_a_dead_daemon_costs_a_refused_client_one_second(tmp_path):
     play(tmp_path, [(service, refuses) for service in services])
 
 
-@pytest.mark.parametrize("burst", [0, MAX_ELEMENTS], ids=["steady", "after_a_full_set"])
-def test_forged_syns_make_no_suspect(tmp_path, burst):
+@pytest.mark.parametrize(
+    ("burst", "limit"),
+    # Limit D17: the daemon must read a full set first, and so can miss a client's second SYN.
+    [(0, MAX_WAIT), (MAX_ELEMENTS, MAX_WAIT_FOR_THIRD_SYN)],
+    ids=["steady", "after_a_full_set"],
+)
+def test_forged_syns_make_no_suspect(tmp_path, burst, limit):
     async def flood(service, sock):
         target = DestKey(parse_address(service.vip), service.port)
         number = 0
@@ -122,7 +129,7 @@ def test_forged_syns_make_no_suspect(tmp_path, burst):
             flooding = asyncio.create_task(flood(service, sock))
             await asyncio.sleep(0)
             await no_suspect(service, daemon, lab, seconds=5)
-            visits = served(await service.visits_after_failure("silent"))
+            visits = served(await service.visits_after_failure("silent"), limit)
             flooding.cancel()
         return visits
 
