@@ -110,9 +110,9 @@ def main() -> None:
     own = _measure(_lvskeeper)
     what = f"{SESSIONS} BFD sessions at 50 ms for {SECONDS:g} s"
     if HAS_KEEPALIVED:
-        show(Row(what, own, "keepalived", _measure(_keepalived), 1.5, 1))
+        show(Row(what, own, "keepalived", _measure(_keepalived), goal=1))
     if HAS_BFDD:
-        show(Row(what, own, "FRR bfdd", _measure(_bfdd), 0.5, 0.2))
+        show(Row(what, own, "FRR bfdd", _measure(_bfdd), goal=0.2))
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ from bench.whole_daemon import (
     daemon,
     services,
 )
+from support.versions import LAST_RELEASE
 
 from lvskeeper.observe.events.vips import VipChecksUnavailable
 
@@ -28,6 +29,8 @@ IDLE: Final = 10.0
 """Seconds for which the daemons without a due check are measured."""
 SERVICES: Final = 1000
 FAILING: Final = 5000
+MAX_DELAY_RATIO: Final = 2
+"""In relation to the last release. Waiting times vary much more than CPU times."""
 LIMITED: Final = "deny 192.0.2.128/25\nclient_rate 50/s\nclient_connections 200"
 REFUSING: Final = """table ip failing { chain input { type filter hook input priority -10;
 ip daddr 198.19.0.0-198.19.19.255 meta l4proto tcp reject with tcp reset; }; }
@@ -61,13 +64,15 @@ def steady_work() -> list[Row]:
 
 
 def check_vip() -> list[Row]:
-    with beside_release(services(SERVICES, kind="DR", lines="check_vip")) as both:
-        for running in both:
-            if found := running.events(VipChecksUnavailable.NAME):
-                sys.exit(f"{running.program}: {found}")
-        return [
-            against_release("  start with check_vip", [running.cpu() for running in both], 1.15)
-        ]
+    def start() -> list[float]:
+        with beside_release(services(SERVICES, kind="DR", lines="check_vip")) as both:
+            for running in both:
+                if found := running.events(VipChecksUnavailable.NAME):
+                    sys.exit(f"{running.program}: {found}")
+            return [running.cpu() for running in both]
+
+    # Two single starts of the same code differ by up to a quarter.
+    return [against_release("  start with check_vip", middle_pair(5, start), 1.25)]
 
 
 def deny() -> list[Row]:
@@ -82,13 +87,17 @@ def deny() -> list[Row]:
         return [against_release("deny, 1,000 services with limits", middle_pair(5, order), 1.2)]
 
 
-def start_under_checks() -> None:
-    def seconds(every: float) -> float:
+def start_under_checks() -> list[Row]:
+    def seconds(program: str, every: float) -> float:
         text = services(SERVICES // 2, check="SSL_GET", every=every)
-        with daemon(OWN, text, servers=True) as running:
+        with daemon(program, text, servers=True) as running:
             return running.wait_until_ready()
 
-    show(Row("ready, 10,000 SSL_GET every 5 s", seconds(5), "no check due", seconds(NEVER), 2, 1.2))
+    what, own = "ready, 10,000 SSL_GET every 5 s", seconds(OWN, 5)
+    return [
+        against_release(what, (own, seconds(LAST_RELEASE, 5)), MAX_DELAY_RATIO),
+        Row(what, own, "no check due", seconds(OWN, NEVER), goal=1.2),
+    ]
 
 
 def _delays(running: Daemon, event: str, command: str, since: float) -> list[float]:
@@ -125,11 +134,11 @@ def verdicts() -> None:
         running.host.run(["nft", "delete table ip failing"])
         return _delays(running, "real_server_up", "NEW_DEST", since)
 
-    def longest_delays() -> list[float]:
+    def longest_delays(other: str, its_text: str) -> list[float]:
         with contextlib.ExitStack() as stack:
             both = [
-                stack.enter_context(daemon(OWN, text, servers=True, prefix=ON_ONE_PROCESSOR))
-                for text in texts
+                stack.enter_context(daemon(program, file, servers=True, prefix=ON_ONE_PROCESSOR))
+                for program, file in ((OWN, text), (other, its_text))
             ]
             for running in both:
                 running.wait_until_ready()
@@ -138,15 +147,17 @@ def verdicts() -> None:
             return [max(*down, *up) for down, up in zip(downs, at_once(recover, both), strict=True)]
 
     keywords = ("slow_start 20\non_server_down reset", "")
-    texts = [services(SERVICES, lines=lines, every=10) for lines in keywords]
-    with_both, without = middle_pair(3, longest_delays)
+    text, plain = (services(SERVICES, lines=lines, every=10) for lines in keywords)
     what = "verdict to kernel, longest of 10,000"
-    show(Row(what, with_both, "without both keywords", without, 2, 1.2))
+    seconds = middle_pair(3, lambda: longest_delays(LAST_RELEASE, text))
+    show(against_release(what, seconds, MAX_DELAY_RATIO))
+    with_both, without = middle_pair(3, lambda: longest_delays(OWN, plain))
+    show(Row(what, with_both, "without both keywords", without, goal=1.2))
 
 
 def delays() -> None:
     """Print the rows of waiting times, for ``make bench-long``."""
-    start_under_checks()
+    show_confirmed(start_under_checks)
     verdicts()
 
 

@@ -33,6 +33,8 @@ SERVERS: Final = 10_000
 EVERY: Final = 5.0
 """Seconds between two checks of a server: 2,000 checks a second."""
 MAX_MISSING: Final = 0.1
+MAX_RATIO: Final = 1.15
+"""In relation to the last release, with the same file."""
 FAILURE: Final = {OWN: '"real_server_down"', KEEPALIVED: " failed", HAPROXY: " is DOWN"}
 
 
@@ -41,8 +43,6 @@ class Kind(NamedTuple):
     keyword: str = ""
     goal: float = 1.0
     """In relation to keepalived, which has no such keyword."""
-    limit: float = 1.15
-    """In relation to the release, also without the keyword."""
 
     def __str__(self) -> str:
         return f"{self.check} with {self.keyword}" if self.keyword else self.check
@@ -56,14 +56,14 @@ class Kind(NamedTuple):
 
 
 TCP, HTTP, SSL = Kind("TCP_CHECK"), Kind("HTTP_GET"), Kind("SSL_GET")
-HALF_OPEN = Kind("TCP_CHECK", "half_open", goal=0.9, limit=0.85)
+HALF_OPEN = Kind("TCP_CHECK", "half_open", goal=0.9)
 KINDS: Final = (
     TCP,
     HTTP,
     SSL,
     HALF_OPEN,
-    Kind("HTTP_GET", "keep_connection", goal=0.6, limit=0.6),
-    Kind("SSL_GET", "keep_connection", goal=0.1, limit=0.19),
+    Kind("HTTP_GET", "keep_connection", goal=0.6),
+    Kind("SSL_GET", "keep_connection", goal=0.1),
 )
 
 
@@ -115,14 +115,14 @@ def _servers(kind: Kind) -> int:
 def beside_the_release(kind: Kind) -> list[Row]:
     """Return the row that finds a regression."""
     servers = 200 if kind.check == SSL.check else 1000
-    text, plain = kind.text(servers, 1), Kind(kind.check).text(servers, 1)
-    with beside_release(text, servers=True, text_of_release=plain) as both:
+    with beside_release(kind.text(servers, 1), servers=True) as both:
         for running in both:
             _wait_for_first_round(running, kind, servers)
+        # A second of the cheapest checks takes 20 ms, so any regular job would decide the ratio.
         micro = middle_pair(
-            3, lambda: at_once(lambda running: _sample(running, kind, 1).micro, both)
+            5, lambda: at_once(lambda running: _sample(running, kind, 2).micro, both)
         )
-    return [against_release(f"{kind}, {servers:,} a second, µs", micro, kind.limit)]
+    return [against_release(f"{kind}, {servers:,} a second, µs", micro, MAX_RATIO)]
 
 
 def beside(peer: str, kind: Kind) -> list[Row | Bound]:
@@ -191,7 +191,7 @@ def beside_load() -> None:
             own, theirs = (
                 alone(program, kind, EVERY, real_time=False) for program in (OWN, KEEPALIVED)
             )
-        show(Row(f"{kind} beside load, µs", own.micro, KEEPALIVED, theirs.micro, 1.5, 1.1))
+        show(Row(f"{kind} beside load, µs", own.micro, KEEPALIVED, theirs.micro, goal=1.1))
         show(Bound("  false failures", own.failures, theirs.failures, 0))
 
 

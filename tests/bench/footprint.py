@@ -6,7 +6,7 @@ import re
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -17,6 +17,7 @@ from bench.measure import Row, middle_pair, show_confirmed, wait_until
 from bench.whole_daemon import (
     KEEPALIVED,
     LIMIT,
+    ON_ONE_PROCESSOR,
     OWN,
     Daemon,
     against_release,
@@ -72,9 +73,9 @@ def access_list() -> list[Row]:
     with tempfile.NamedTemporaryFile("w") as file:
         Path(file.name).write_text("\n".join(long_list_of_networks()))
         text = SERVICE % f"deny file {file.name}"
-        rounds = [(_start(OWN, text), _start(LAST_RELEASE, text)) for _ in range(3)]
-    least = list(map(min, zip(*rounds, strict=True)))
-    return [against_release("start with 100,000 denied networks", least, 1.3)]
+        # Not the least of each: a short fast phase of the machine would favour only one program.
+        seconds = middle_pair(7, lambda: (_start(OWN, text), _start(LAST_RELEASE, text)))
+    return [against_release("start with 100,000 denied networks", seconds, 1.3)]
 
 
 def memory(what: str, text: str) -> list[Row]:
@@ -90,8 +91,8 @@ def memory(what: str, text: str) -> list[Row]:
 
 
 @contextlib.contextmanager
-def _master(program: str, text: str) -> Iterator[Daemon]:
-    with daemon(program, text, servers=True) as running:
+def _master(program: str, text: str, prefix: Sequence[str] = ()) -> Iterator[Daemon]:
+    with daemon(program, text, servers=True, prefix=prefix) as running:
         wait_until(lambda: "192.0.2.10/" in running.host.run(["ip", "address"]).stdout, LIMIT)
         time.sleep(6)  # it repeats its gratuitous ARP after 5 s
         yield running
@@ -122,16 +123,23 @@ def _with_curl(text: str, url: str) -> str:
 def https_check() -> list[Row]:
     text = manual_file("api").replace("6443", "8443")
     script = _with_curl(text, "https://127.0.0.1:8443/readyz")
-    with _master(OWN, text) as own, _master(KEEPALIVED, script) as other:
-        before = {running: (running.requests(), running.cpu()) for running in (own, other)}
+    with contextlib.ExitStack() as stack:
+        files = (OWN, text), (LAST_RELEASE, text), (KEEPALIVED, script)
+        daemons = [stack.enter_context(_master(*file, ON_ONE_PROCESSOR)) for file in files]
+        before = {running: (running.requests(), running.cpu()) for running in daemons}
         time.sleep(20)
-        cpu, theirs = (running.cpu() - start for running, (_, start) in before.items())
+        cpu, released, theirs = (running.cpu() - start for running, (_, start) in before.items())
         if any(running.requests() - start < 20 for running, (start, _) in before.items()):
             sys.exit("a daemon has not checked once a second")
-    megabytes = _master_memory(OWN, text)
+    megabytes = [_master_memory(program, text) for program in (OWN, LAST_RELEASE)]
+    with_curl = _master_memory(OWN, script)
+    what = "20 s with one HTTPS vrrp_check a second"
     return [
-        Row("20 s with one HTTPS vrrp_check a second", cpu, "keepalived with curl", theirs, 0.25),
-        Row("its memory, MB", megabytes, "lvskeeper with curl", _master_memory(OWN, script), 1.0),
+        # The limit is wide, because so few checks take only a tenth of a second.
+        against_release(what, (cpu, released), 1.4),
+        Row(what, cpu, "keepalived with curl", theirs, goal=0.25),
+        against_release("its memory, MB", megabytes, 1.15),
+        Row("its memory, MB", megabytes[0], "lvskeeper with curl", with_curl, goal=1),
     ]
 
 

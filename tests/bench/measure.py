@@ -35,7 +35,8 @@ class Row:
     anchor_name: str
     anchor: float
     limit: float | None = None
-    """The benchmark fails above this ratio."""
+    """The benchmark fails above this ratio. A ratio of CPU times to other work depends on the
+    processor, so such a row has a limit only for the same work of the last release."""
     goal: float | None = None
     """The ratio that lvskeeper should reach; it fails nothing."""
 

@@ -59,7 +59,7 @@ def main() -> None:
         library.close()
         program.close()
     what = f"1,000 changes of one of {ELEMENTS:,} elements"
-    show(Row(what, own, "nft program", anchor, limit=0.25, goal=0.15))
+    show(Row(what, own, "nft program", anchor, goal=0.15))
 
 
 if __name__ == "__main__":

@@ -32,6 +32,7 @@ RT_LIMIT: Final = 1_000_000
 """Microseconds. With its default of 10,000 the kernel kills keepalived at the start of 255."""
 WAIT_TIMEOUT: Final = 60.0
 """Seconds that anything may take."""
+PYTHON: Final = (sys.executable,)
 
 _ETH_P_ALL: Final = 3
 _SOL_PACKET: Final = 263
@@ -134,9 +135,12 @@ class Capture:
 
 @final
 class Router:
-    """A daemon in a namespace, which can be started again and again."""
+    """A daemon in a namespace, which can be started again and again; *python* runs lvskeeper."""
 
-    def __init__(self, kind: Kind, host: Namespace, folder: Path, text: str) -> None:
+    def __init__(
+        self, kind: Kind, host: Namespace, folder: Path, text: str, python: Sequence[str] = PYTHON
+    ) -> None:
+        self._python = python
         self.kind: Final = kind
         self._host = host
         self._folder = folder
@@ -152,7 +156,7 @@ class Router:
             left.unlink()
         file, folder = str(self._file), self._folder
         if self.kind is Kind.LVSKEEPER:
-            argv = [sys.executable, "-m", "lvskeeper", "run", "-f", file,
+            argv = [*self._python, "-m", "lvskeeper", "run", "-f", file,
                     "--run-dir", str(folder / "run"), "--log-format", "json",
                     "--state-dir", str(folder)]  # fmt: skip
         else:
@@ -237,6 +241,7 @@ def link(
     interval: float,
     *,
     extra: str = "",
+    python: Sequence[str] = PYTHON,
 ) -> Iterator[Link]:
     """Yield two routers that do not run yet; *extra* is one more line of each instance."""
     prefix = netns.laboratory_prefix()
@@ -263,7 +268,7 @@ def link(
             )
             place = folder / f"{number}-{kind.value}"
             text = config(300 - 100 * number, vrids, interval, extra=extra)
-            routers.append(Router(kind, host, place, text))
+            routers.append(Router(kind, host, place, text, python))
             captures.append(Capture(bridge, ports[number - 1]))
         yield Link(routers[0], routers[1], captures[0], captures[1], bridge.name)
     finally:

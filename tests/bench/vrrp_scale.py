@@ -3,9 +3,10 @@
 Pairs of routers run one after the other: lvskeeper with lvskeeper, keepalived with
 keepalived, and each with the other as peer, so that a role is also measured in the very same
 company. Both daemons get the same file, with ``vrrp_rt_priority``. CPU is that of all their
-processes.
+processes. For the limits, a pair of lvskeeper and a pair of its last release share one processor.
 """
 
+import contextlib
 import subprocess
 import tempfile
 import time
@@ -17,7 +18,8 @@ from typing import Final, final
 
 from bench.measure import Bound, Row, show_confirmed
 from bench.vrrp_link import Capture, Kind, Link, Router, link, wait_for
-from bench.whole_daemon import cpu_seconds
+from bench.whole_daemon import ON_ONE_PROCESSOR, OWN, against_release, command_of, cpu_seconds
+from support.versions import LAST_RELEASE
 
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
@@ -26,8 +28,8 @@ VRIDS: Final = range(1, 256)
 INTERVAL: Final = 0.1
 SECONDS: Final = 6.0
 """How long each pair is measured."""
-MAX_MASTER: Final = 1.5
-MAX_BACKUP: Final = 1.8
+MAX_RATIO: Final = 1.3
+"""In relation to the last release."""
 CHECKS: Final = 2000
 """TCP connects a second beside them."""
 CALM: Final = 7.0
@@ -39,6 +41,7 @@ SPREAD_LIMIT: Final = 2 * INTERVAL
 """Seconds for the take-over of all: the dead master's last adverts are up to an interval apart."""
 LATE_LIMIT: Final = INTERVAL
 """Seconds by which an advert of a new master may be late during its take-over."""
+MASTER, BACKUP = (f"{role} of 255 at 0.1 s, % of a core" for role in ("master", "backup"))
 
 
 @final
@@ -68,20 +71,30 @@ def _speak(capture: Capture, since: float) -> bool:
     return len({frame.vrid for frame in capture.adverts(since)}) == len(VRIDS)
 
 
-def _measure(pair: Link, seconds: float) -> Measured:
+def _start(pair: Link) -> None:
     first, second = pair.first, pair.second
     first.start()
     wait_for(lambda: _speak(pair.from_first, 0.0), "not all are master", first)
     second.start()
     second.speaker()
     pair.from_first.close()  # it would cost as much as what is measured
-    time.sleep(CALM)
-    capture, taken = len(pair.from_second.adverts()), second.took_over()
-    began, before = time.monotonic(), [_whole(first), _whole(second)]
+
+
+def _shares(routers: Sequence[Router], seconds: float) -> list[float]:
+    """Return the per cent of a processor that each router uses in the next *seconds*."""
+    began, before = time.monotonic(), list(map(_whole, routers))
     time.sleep(seconds)
     lasted = time.monotonic() - began
-    after = [_whole(first), _whole(second)]
-    used = [100 * (new - old) / lasted for old, new in zip(before, after, strict=True)]
+    after = list(map(_whole, routers))
+    return [100 * (new - old) / lasted for old, new in zip(before, after, strict=True)]
+
+
+def _measure(pair: Link, seconds: float) -> Measured:
+    first, second = pair.first, pair.second
+    _start(pair)
+    time.sleep(CALM)
+    capture, taken = len(pair.from_second.adverts()), second.took_over()
+    used = _shares((first, second), seconds)
     alarms = len(pair.from_second.adverts()) - capture + second.took_over() - taken
     since = time.time()
     first.kill()
@@ -143,12 +156,10 @@ def rows(seconds: float = SECONDS) -> list[Row | Bound]:
     alarms = sum(pair.alarms for pair in (own, *beside))
     name = THEIRS.value
     return [
-        Row("master of 255 at 0.1 s, % of a core", own.master, name, theirs.master, MAX_MASTER, 1),
-        Row("  with keepalived as its backup", beside[0].master, name, theirs.master, MAX_MASTER),
-        Row(
-            "backup of 255 at 0.1 s, % of a core", own.backup, name, theirs.backup, MAX_BACKUP, 1.5
-        ),
-        Row("  with keepalived as its master", beside[1].backup, name, theirs.backup, MAX_BACKUP),
+        Row(MASTER, own.master, name, theirs.master, goal=1),
+        Row("  with keepalived as its backup", beside[0].master, name, theirs.master),
+        Row(BACKUP, own.backup, name, theirs.backup, goal=1.5),
+        Row("  with keepalived as its master", beside[1].backup, name, theirs.backup),
         Bound(f"false take-overs in 3 x {seconds:g} s", alarms, theirs.alarms, 0),
         Bound("take-over of 255, first to last, s", own.spread, theirs.spread, SPREAD_LIMIT),
         Bound("  then the latest advert, s late", own.latest, theirs.latest, LATE_LIMIT),
@@ -156,8 +167,28 @@ def rows(seconds: float = SECONDS) -> list[Row | Bound]:
     ]
 
 
+def beside_the_release() -> list[Row]:
+    """Return the rows that find a regression."""
+    routers: list[Router] = []
+    with contextlib.ExitStack() as stack:
+        for program in (OWN, LAST_RELEASE):
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+            python = [*ON_ONE_PROCESSOR, *command_of(program)]
+            kinds = LVSKEEPER, LVSKEEPER
+            pair = stack.enter_context(link(kinds, folder, VRIDS, INTERVAL, python=python))
+            _start(pair)
+            routers += pair.first, pair.second
+        time.sleep(CALM)
+        used = _shares(routers, SECONDS)
+    return [
+        against_release(MASTER, used[::2], MAX_RATIO),
+        against_release(BACKUP, used[1::2], MAX_RATIO),
+    ]
+
+
 def main() -> None:
     """Print the rows."""
+    show_confirmed(beside_the_release)
     show_confirmed(rows)
 
 

@@ -300,15 +300,13 @@ def daemon(
 
 
 @contextlib.contextmanager
-def beside_release(
-    text: str, *, servers: bool = False, text_of_release: str = ""
-) -> Iterator[list[Daemon]]:
+def beside_release(text: str, *, servers: bool = False) -> Iterator[list[Daemon]]:
     """Start lvskeeper and its last release on one processor, and wait until both are ready."""
     source_of(LAST_RELEASE)
     with contextlib.ExitStack() as stack:
         both = [
-            stack.enter_context(daemon(program, file, servers=servers, prefix=ON_ONE_PROCESSOR))
-            for program, file in ((OWN, text), (LAST_RELEASE, text_of_release or text))
+            stack.enter_context(daemon(program, text, servers=servers, prefix=ON_ONE_PROCESSOR))
+            for program in (OWN, LAST_RELEASE)
         ]
         for running in both:
             running.wait_until_ready()
