@@ -29,7 +29,7 @@ class Connection:
         self.client, self.server = client, server
         self.key = (*client.getsockname(), client.getpeername()[0])
         self.began = self.used = time.monotonic()
-        self.ended = inf
+        self.ended, self.is_reuse = inf, False
         self.ways = [(client, server), (server, client)]
         self._lock = threading.Lock()
 
@@ -107,7 +107,9 @@ class Internet:
     def reuse_port(self, ended, *, by_another):
         """With FULLNAT, another client with the same port also wants the same local port."""
         address, port, vip = ended.key
-        return self.connect(vip, DENIED if by_another else address, port)
+        made = self.connect(vip, DENIED if by_another else address, port)
+        made.is_reuse = True
+        return made
 
     def close(self):
         self._over.set()

@@ -80,6 +80,18 @@ class Judge:
             if _address(vip) == self._direct
         }
 
+    def mistaken_for_handshakes(self):
+        """Return the connections of limit S52: IPVS has seen only the server's part of them."""
+        master = self._site.director(master=True)
+        # Twice, because a reading can skip an entry
+        entries = _IN_IPVS.findall(master.read("ip_vs_conn") + master.read("ip_vs_conn"))
+        keys = copies(master) & {
+            (_address(client), int(port, 16), _address(vip))
+            for client, port, vip, _, state, _ in entries
+            if state == "SYN_SENT"
+        }
+        return [found for found in self._site.clients.open if found.is_reuse and found.key in keys]
+
     def at_any_time(self):
         """`yes` holds only while both directors have each connection."""
         yield from self._site.clients.failures

@@ -4,7 +4,7 @@ import contextlib
 import random
 import time
 
-from chaos.copies.clients import ENDS, LARGE, PORT, Internet
+from chaos.copies.clients import ENDS, LARGE, POLITE, PORT, Internet
 from chaos.copies.judge import IDLE_TIMEOUT, OLD_ENOUGH, Judge
 from chaos.faults import BACKUP, FAULTS, MASTER, load
 from chaos.site import Site
@@ -114,6 +114,9 @@ class Rounds:
     def fall_silent(self):
         """Moved connections outlast a long silence, and nothing else does."""
         self.run("handover", MASTER)
+        for found in self._judge.mistaken_for_handshakes():
+            print(f"NOTE {found.key} is under limit S52, and ends before the silence")
+            found.end(*POLITE)
         self._use_all()
         self._watch(IDLE_TIMEOUT - 40, pause=10 * LOOK)
         self._use_all()
