@@ -1,4 +1,4 @@
-"""Some random services under keepalived and lvskeeper; ``make release`` compares 500."""
+"""Some random services under keepalived and lvskeeper; ``make release`` compares many more."""
 
 import shutil
 
