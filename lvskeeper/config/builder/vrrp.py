@@ -134,7 +134,9 @@ class VrrpBuilder:
         keys = values.get("keys", ())
         assert isinstance(keys, tuple)
         if len(lines) != len(keys):
-            return  # an invalid key has already been reported
+            # An invalid key has already been reported. The rules still need the others' numbers.
+            values["keys"] = tuple({"id": key["id"]} if "file" in key else key for key in keys)
+            return
         read = []
         for line in lines:
             if not line.words[2].startswith("file:"):
