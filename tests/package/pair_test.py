@@ -25,7 +25,8 @@ pytestmark = [
 SECTION = section("guides/join", "Set it up")
 # These read prose, which repeats no package test. At the import, `make test` checks them.
 ON_ONE, ON_TWO = SECTION.split("On lb2", 1)
-INCLUDE = re.search(r"`(include .*?)`", SECTION)[1]
+INCLUDE = "include /etc/lvskeeper/cluster/cluster.conf"
+assert f"`{INCLUDE}`" in SECTION
 PREPARATION = (
     "apt-get install -y conntrackd firewalld ufw && systemctl disable conntrackd firewalld"
 )

@@ -51,6 +51,8 @@ def _parse(words: Sequence[str], parts: tuple[Part, ...]) -> argparse.Namespace:
     parser.add_argument("--size", choices=("budget", "full"), help="of the searches")
     parser.add_argument("--seed", type=int, help="of the searches; default: by the product's code")
     options = parser.parse_args(words)
+    if options.seed is not None and options.seed < 0:
+        parser.error("a seed is 0 or more")
     options.parts = _chosen("part", " ".join(options.parts), [part.name for part in parts])
     options.stretches = _chosen("stretch", options.stretch, [*map(str, Stretch)])
     return options

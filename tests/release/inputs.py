@@ -14,6 +14,7 @@ import os
 import re
 import subprocess
 from collections.abc import Iterable, Iterator
+from functools import cached_property
 from pathlib import Path, PurePath
 
 from release.references import References, references_in
@@ -74,7 +75,7 @@ class Inputs:
             return name in _RUNNERS
         if name.startswith("tests/"):
             return name.startswith(_SHARED_FOLDERS) or name.count("/") == 1
-        return not (_PAGE.fullmatch(name) or name.startswith("docs/pictures/"))
+        return _is_built(name)
 
     def _used_by(self, module: str) -> Iterator[str]:
         found = self._references[module]
@@ -89,6 +90,18 @@ class Inputs:
     def file_of(self, module: str) -> str | None:
         """Return the file that `python -m MODULE` runs, if it belongs to the tests."""
         return self._modules.get(f"{module}.__main__") or self._modules.get(module)
+
+    def files_in(self, folder: str) -> list[str]:
+        return [name for name in self._tests_files if name.startswith(folder)]
+
+    @cached_property
+    def uncommitted(self) -> list[str]:
+        """The inputs of a package that differ from the last commit."""
+        command = ["git", "status", "--porcelain", "-z", "--no-renames", "--untracked-files=all"]
+        names = (line[3:] for line in os.fsdecode(subprocess.check_output(command)).split("\0"))
+        return [
+            name for name in names if name and not name.startswith("tests/") and _is_built(name)
+        ]
 
     def of(self, files: Iterable[str]) -> set[str]:
         """Return the inputs of a job that runs the modules in *files*."""
@@ -129,6 +142,11 @@ class Inputs:
     def _digest_of(self, names: Iterable[str]) -> str:
         states = sorted((name, self._hashes[name]) for name in names)
         return hashlib.sha256(repr(states).encode()).hexdigest()
+
+
+def _is_built(name: str) -> bool:
+    """Return whether a file outside tests/ can change what the product does."""
+    return not (_PAGE.fullmatch(name) or name.startswith("docs/pictures/"))
 
 
 def _dotted(file: str) -> str:

@@ -45,6 +45,8 @@ class Program:
     command: str
     load: Load = Load.ONE_PROCESSOR
     in_vm: bool = False
+    reads: str = ""
+    """A folder with further inputs, which its modules do not name."""
 
 
 @dataclass(frozen=True)
@@ -159,7 +161,7 @@ PARTS = (
         ),
     )),
     Part("mutations", "a clause of the election, the order or resources", (
-        Program("clauses", "mutations"),
+        Program("clauses", "mutations", reads="tests/core/"),
     )),
     Part("chaos", "how features work together", (
         Search("random-1", CHAOS, 8, 35),

@@ -81,9 +81,11 @@ class Planner:
 
     def _of_files(self, part: Part, files: Files, inputs: Inputs) -> Iterator[Task]:
         for test in self._tests[files]:
-            stretch = Stretch.PACKAGES if test.file.endswith(PACKAGE_TESTS) else Stretch.DAEMON
-            key = _hash(test.node, inputs.digest((test.file,)))
-            yield Task(test.node, part.name, stretch, files, key, test)
+            stretch, basis = Stretch.DAEMON, [test.node, inputs.digest((test.file,))]
+            if test.file.endswith(PACKAGE_TESTS):
+                # Some build the last commit, so a commit of these files is a change for them.
+                stretch, basis = Stretch.PACKAGES, [*basis, *inputs.uncommitted]
+            yield Task(test.node, part.name, stretch, files, _hash(*basis), test)
 
     def _of_search(self, name: str, part: Part, search: Search, inputs: Inputs) -> Iterator[Task]:
         def task(title: str, stretch: Stretch, run: Seeded) -> Task:
@@ -106,6 +108,8 @@ def _key_of(program: Program, inputs: Inputs) -> str:
     _, module, arguments = split(program)
     files = [word.partition("::")[0] for word in arguments if word.startswith("tests/")]
     files += filter(None, [inputs.file_of(module)])
+    if program.reads:
+        files += inputs.files_in(program.reads)
     return _hash(program.command, program.in_vm, inputs.digest(tuple(files)))
 
 

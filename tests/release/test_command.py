@@ -23,7 +23,7 @@ from release.command import main
 from release.parts import Files, Part, Program, Search
 parts = (
     Part("a", "", (Files("files", "a/*"),)),
-    Part("b", "", (Program("own", "N=1 program"),)),
+    Part("b", "", (Program("own", "N=1 program", reads="tests/b/"),)),
     Part("c", "", (Search("random", "search {seed} {size}", 5, 50),)),
 )
 sys.exit(main(sys.argv[1:], parts))
@@ -191,6 +191,27 @@ def test_a_failing_seed_becomes_a_test_of_the_daemons_stretch():
     assert (end(start("c", "--stretch", "daemon"))[0], taken("searches")) == (0, [first])
 
 
+def test_a_program_runs_again_after_an_edit_in_a_folder_that_it_reads():
+    assert end(start("b"))[0] == 0
+    Path("tests/b").mkdir()
+    Path("tests/b/test_quick.py").touch()
+    assert "1 of 1 tests" in end(start("b"))[1]
+
+
+def test_a_package_test_runs_again_when_an_edit_of_the_product_is_committed():
+    def commit():
+        git = "git add -A && git -c user.name=t -c user.email=t@example.org commit -qm edit"
+        subprocess.run(["sh", "-c", git], check=True)
+        return end(start("--stretch", "packages"))[1]
+
+    Path("tests/a/package_test.py").write_text("def test_package(): pass")
+    assert end(start("--stretch", "packages"))[0] == 0
+    assert "1 of 1 tests" in commit()
+    Path("docs/guides/page.md").write_text("Other prose.\n")
+    assert "0 of 1 tests" in end(start("--stretch", "packages"))[1]
+    assert "0 of 1 tests" in commit()
+
+
 def test_a_job_does_not_wait_for_the_end_of_an_earlier_part():
     Path("tests/a/test_a.py").write_text(TWO_TESTS.format(""))
     Path(".cache/hold-first").touch()
@@ -246,8 +267,9 @@ def test_under_nohup_a_job_does_not_ignore_sighup():
     assert f"exit status -{signal.SIGHUP:d}" in end(start("b", under=["nohup"]))[1]
 
 
-def test_an_unknown_part_gets_the_names():
+def test_a_wrong_choice_gets_the_right_ones():
     assert end(start("a,d")) == (2, "release: there is no part d; use a, b, c\n")
+    assert "a seed is 0 or more" in end(start("--seed", "-5"))[1]
     assert end(start("--stretch", "search")) == (
         2, "release: there is no stretch search; use daemon, packages, searches\n",
     )  # fmt: skip
