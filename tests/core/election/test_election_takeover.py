@@ -150,6 +150,12 @@ def test_a_master_introduces_itself_once_a_second_at_most():
     assert sent == [1, 0, 1]
 
 
+def test_an_introduction_has_a_checksum_that_other_routers_accept():
+    lb = elected()
+    (sent,) = lb.election.introduce(KEY, lb.now)
+    assert not sent.message.unsummed
+
+
 def test_a_priority_without_weights_needs_no_introduction():
     lb = elected(tracks=(FATAL,))
     assert lb.election.introduce(KEY, lb.now) == []
