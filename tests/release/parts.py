@@ -94,7 +94,7 @@ TWINS = "LVSKEEPER_SEED={seed} LVSKEEPER_TWINS={size} pytest tests/twins/test_ra
 COPIES = "chaos.copies --seed {seed} --minutes {size} FNAT NAT"
 CHAOS = "chaos --seed {seed} --count {size}"
 SHARES = 4
-"""Of the election's matrix. They come last in the queue, and fill the processors that are left."""
+"""Of the election's matrix. They end the daemon's queue, so that no processor idles for long."""
 
 PARTS = (
     Part("vrrp", "the router, handover, watch_links, resources, clusters", (
@@ -153,15 +153,15 @@ PARTS = (
         Search("three", f"{LINKS}[3]", 200, 1700),
         Search("two", f"{LINKS}[2]", 200, 1700),
     )),
+    Part("mutations", "a clause of the election, the order or resources", (
+        Program("clauses", "mutations", reads="tests/core/"),
+    )),
     Part("elections", "who is master: the order, waits, watch_links", (
         Files("releases", "sim/*", load=Load.ONE_PROCESSOR),
         *(
             Program(f"matrix-{share}", f"sim.election.judge --jobs 1 --share {share}/{SHARES}")
             for share in range(1, SHARES + 1)
         ),
-    )),
-    Part("mutations", "a clause of the election, the order or resources", (
-        Program("clauses", "mutations", reads="tests/core/"),
     )),
     Part("chaos", "how features work together", (
         Search("random-1", CHAOS, 8, 35),
