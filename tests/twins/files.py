@@ -19,6 +19,9 @@ GLOBALS = """global_defs {
 }"""
 """With real-time priority, other work of the machine delays no advert."""
 WEIGHTS = (0, 0, 10, 25, 60, -10, -30, -60)
+BFD_PRIORITY, MAX_BFD_WEIGHT = 150, 30
+"""When a session comes up, both directors begin an election, and at equal priorities the first
+master stays. So the weights of such a file must not lead both to the priority 1 or 254."""
 
 
 @dataclass(frozen=True)
@@ -106,7 +109,7 @@ def make_case(seed: int, interval: float = 1.0, *, bfd: bool = False) -> Case:
     if random.random() < 0.2:
         case.items["eth0"] = Item("interface", "eth0")
     for number in range(random.randint(1, 3)):
-        item = _item(number, random, "bfd" if bfd and not number else "")
+        item = _item(number, random, "bfd" if bfd and not number else "", bfd=bfd)
         case.items[item.name] = item
     tracked = [name for name in case.items if name not in DEVICES]
     names = [f"VI_{number}" for number in range(random.randint(1, 3))]
@@ -131,18 +134,26 @@ def make_case(seed: int, interval: float = 1.0, *, bfd: bool = False) -> Case:
     return case
 
 
-def _item(number: int, random: Random, given: str) -> Item:
+def _weight(random: Random, *, bfd: bool) -> str:
+    weight = random.choice(WEIGHTS)
+    if bfd:
+        weight = max(-MAX_BFD_WEIGHT, min(weight, MAX_BFD_WEIGHT))
+    return f"weight {weight}" + random.choice(["", "", " reverse"])
+
+
+def _item(number: int, random: Random, given: str, *, bfd: bool) -> Item:
     kind = given or random.choice(LIKELY)
     name = f"t{number}" if kind == "interface" else f"{kind[0]}{number}"
     weight = ""
     if kind != "interface" and random.random() < 0.6:
-        weight = f"weight {random.choice(WEIGHTS)}" + random.choice(["", "", " reverse"])
+        weight = _weight(random, bfd=bfd)
     return Item(kind, name, weight, random.choice([1, 1, 5, 20, 300]))
 
 
 def _instance(case: Case, number: int, name: str, random: Random, *, unicast: bool) -> list[str]:
     """Return the lines of one instance, and note its addresses and its priority."""
-    case.bases[name] = random.choice([60, 100, 100, 150, 240])
+    priority = random.choice([60, 100, 100, 150, 240])
+    case.bases[name] = BFD_PRIORITY if case.has_bfd else priority
     vips = [f"192.0.2.{100 + 10 * number + extra}" for extra in range(random.randint(1, 3))]
     case.vips |= dict.fromkeys(vips, name)
     length = random.choice(["", "/24"])
@@ -176,7 +187,7 @@ def _tracks(case: Case, names: set[str], random: Random) -> list[str]:
                 continue
             weight = ""
             if random.random() < (0.5 if kind == "interface" else 0.3):
-                weight = f" weight {random.choice(WEIGHTS)}" + random.choice(["", "", " reverse"])
+                weight = f" {_weight(random, bfd=case.has_bfd)}"
             entries.append(f"{name}{weight}")
         if entries:
             found.append(_block(f"track_{kind}", entries))

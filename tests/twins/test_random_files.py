@@ -18,8 +18,9 @@ pytestmark = [pytest.mark.root, pytest.mark.timeout(0)]
 
 SEEDS = (341, 374, 376, 381)
 """Groups that track an interface or a file, with and without a weight."""
-BFD_SEEDS = (188, 279)
-"""Files that track a BFD session: a member of a group with its weight, and a whole group."""
+BFD_SEEDS = (188, 279, 327637590)
+"""Files that track a BFD session: a member of a group with its weight, a whole group, and a group
+whose weight would raise a high priority to 254 on both directors."""
 PAIRS = (
     ("lvskeeper", "lvskeeper"),
     ("lvskeeper", "keepalived"),
