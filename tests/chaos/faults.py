@@ -476,7 +476,10 @@ def delete_vip(_site, director):
 
 
 @fault("sync", at=(BACKUP,), unsyncs=True)
-def flush_conntrack(_site, director):
+def flush_conntrack(site, director):
+    """Only a backup gets its entries back, and the trial's other fault may have moved the role."""
+    if director.is_master():
+        (director,) = (other for other in site.directors if other is not director)
     director.host.run(["conntrack", "-F"])
     yield
 
