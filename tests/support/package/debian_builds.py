@@ -27,12 +27,10 @@ def package_of_checkout() -> Path:
     folder = CACHE / f"checkout-{state.hexdigest()[:12]}"
     with locked(CHECKOUT):
         if not folder.exists():
-            command = [ROOT / "packaging/deb.sh"]
-            done = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True)
-            built = ROOT / done.stdout.splitlines()[-1]
+            subprocess.run([ROOT / "packaging/deb.sh"], check=True)
             # A copy, because the next build removes the packages in dist/
             (draft := folder.with_suffix(".new")).mkdir(parents=True, exist_ok=True)
-            for file in (built, drop_in_of(built)):
+            for file in ROOT.glob("dist/lvskeeper*.deb"):
                 shutil.copy(file, draft)
             draft.rename(folder)
     (package,) = folder.glob("lvskeeper_*.deb")
