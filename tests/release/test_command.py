@@ -243,6 +243,7 @@ def test_an_interrupt_may_also_end_the_reader_of_its_output():
     ("file", "text", "status", "words"),
     [
         ("tests/a/test_a.py", TEST.format("assert False"), 1, "FAILED tests/a/test_a.py::"),
+        # These skips are input: a run must fail for each that CI's rule does not excuse.
         ("tests/a/test_a.py", TEST.format("pytest.skip('no vsftpd')"), 1, "it needs: no vsftpd"),
         ("tests/a/test_a.py", TEST.format("pytest.skip('needs Linux 9')"), 0, "a passed 0 0 1 "),
         ("tests/a/test_b.py", "import pytest; pytest.importorskip('absent')", 1, "it needs"),
