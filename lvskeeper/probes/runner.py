@@ -63,12 +63,14 @@ class ProbeRunner(Generic[Id]):
         limit: int = MAX_SOCKETS,
         others: Mapping[CheckKind, Prober] = MappingProxyType({}),
         batches: bool = True,
+        on_unusable: Callable[[str], None] = lambda _reason: None,
     ) -> None:
         """Create a runner without probes.
 
         *limit* is the number of descriptors for its probes and kept connections.
         *others* makes the probes of kinds that are implemented elsewhere: scripts, files, BFD.
         *batches* collects the answers of a burst, which saves time only with many probes.
+        *on_unusable* learns why renewed TLS files cannot be used.
         """
         self._on_result = on_result
         self._limit = min(limit, MAX_PROBES)
@@ -76,7 +78,7 @@ class ProbeRunner(Generic[Id]):
         self._kept = KeptConnections()
         self._half_open = HalfOpenSockets()
         self._engine = Engine(self._on_end, batches=batches)
-        self._tools = Tools(Contexts(), Searcher())
+        self._tools = Tools(Contexts(on_unusable), Searcher())
         self._others = others
         self._running: dict[Id, Flow | asyncio.Task[ProbeResult]] = {}
         self._ending: set[asyncio.Task[ProbeResult]] = set()
@@ -168,6 +170,7 @@ class ProbeRunner(Generic[Id]):
         self._kept.close()
         self._half_open.close()
         self._engine.close()
+        self._tools.contexts.close()
         self._tools.searcher.close()
 
     def _launch(self, probe_id: Id, spec: CheckSpec) -> None:

@@ -11,6 +11,7 @@ from typing import Final, final
 
 import msgspec
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import CheckSpec, Phase, Regex, Source, Tls
 from lvskeeper.probes.engine import FAILED, READ, WRITE, Engine, Flow
 from lvskeeper.probes.errors import ProbeError, timeout_detail
@@ -18,8 +19,9 @@ from lvskeeper.probes.protocol import ProbeProtocol
 from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.sockets import open_socket
+from lvskeeper.probes.stream_causes import stream_cause
 from lvskeeper.probes.tcp_options import read_offer
-from lvskeeper.probes.tls import Contexts, TlsProtocol, TlsSession
+from lvskeeper.probes.tls import Contexts, GetContext, TlsProtocol, TlsSession
 from lvskeeper.units import Address
 
 READ_SIZE: Final = 65_536
@@ -127,6 +129,7 @@ class StreamFlow(ConnectedFlow):
         "_connecting_since",
         "_ends",
         "_enough_at",
+        "_kind",
         "_longest",
         "_protocol",
         "_session",
@@ -155,6 +158,7 @@ class StreamFlow(ConnectedFlow):
             for step in steps:
                 step.header = step.port == spec.port
         self._longest = spec.check_timeout or MAX_PROBE_TIMEOUT
+        self._kind = spec.kind
         self._steps = steps
         self._tools = tools
         self._session: TlsSession | None = None
@@ -176,14 +180,8 @@ class StreamFlow(ConnectedFlow):
         else:
             super().expire()
 
-    def fail(self, error: Exception) -> None:
-        """End with *error*, unless the server may only have refused to resume a TLS session."""
-        session = self._session
-        if session and session.resumes and not session.established and self.phase is Phase.TLS:
-            self._end_connection()
-            self._open_connection(self._step)
-        else:
-            super().fail(error)
+    def _cause_of(self, error: ProbeError | OSError) -> Cause | None:
+        return stream_cause(self._kind, self.phase, error, super()._cause_of(error))
 
     def _begin(self) -> None:
         self._ends = monotonic() + self._longest
@@ -211,16 +209,13 @@ class StreamFlow(ConnectedFlow):
         self.phase, self.doing = Phase.INTERNAL, "reading TLS files"
         self._tools.contexts.use(step.tls, self._on_context)
 
-    def _on_context(self) -> None:
+    def _on_context(self, get_context: GetContext) -> None:
         """Continue after the TLS files were read, or could not be read."""
         step = self._step
         if self.result is not None or step.tls is None:
             return
         try:
-            context = self._tools.contexts.take(step.tls)
-            self._session = TlsSession(context, step.name)
-            if step.tls.resumes:
-                self._tools.contexts.resume(self._session, (step.to, step.port, step.name))
+            self._session = TlsSession(get_context(), step.name)
             self._go(step)
         except Exception as error:  # noqa: BLE001 - the engine does not catch errors here
             self.fail(error)
@@ -375,8 +370,6 @@ class StreamFlow(ConnectedFlow):
         if self._sock is not None:
             with contextlib.suppress(OSError):  # send it only if that does not block
                 self._sock.send(session.farewell())
-        if (step := self._step).tls and step.tls.resumes:
-            self._tools.contexts.remember(session, (step.to, step.port, step.name))
 
     def _release(self) -> None:
         if self._session is not None:

@@ -2,22 +2,28 @@
 
 import asyncio
 import contextlib
+import os
 import re
 import ssl
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Iterable
+from functools import partial
 from pathlib import Path
-from time import monotonic
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from lvskeeper.core.health.certificate import not_after
 from lvskeeper.core.health.spec import Phase, Tls
+from lvskeeper.kernel.system.renewed_files import RenewedFiles
 from lvskeeper.probes.errors import ProbeError, one_line
 
 if TYPE_CHECKING:
     from lvskeeper.probes.protocol import ProbeProtocol
 
-RESUME_TIMEOUT: Final = 60.0
-"""Seconds after which a probe makes a full handshake again, as a new client does."""
+RENEW_INTERVAL: Final = 2.0
+"""Seconds between two looks at the files of the contexts."""
+
+ContextFiles: TypeAlias = RenewedFiles[ssl.SSLContext]
+GetContext: TypeAlias = Callable[[], ssl.SSLContext]
+"""Returns a context; raises :class:`ProbeError` with ``INTERNAL`` if a file is invalid."""
 
 _VERSIONS: Final = {
     "1.0": ssl.TLSVersion.TLSv1,
@@ -36,68 +42,100 @@ _PLACE: Final = re.compile(r"\[\w+\] | \(_ssl\.c:\d+\)")
 
 @final
 class Contexts:
-    """TLS contexts; checks with equal settings share one."""
+    """TLS contexts, which follow their files; checks with equal settings share one.
 
-    def __init__(self) -> None:
-        self._tasks: dict[Tls, asyncio.Task[ssl.SSLContext]] = {}
-        self._resumable: dict[Hashable, tuple[ssl.SSLSession | None, float]] = {}
-        """By context and server: a session, and when it expires."""
+    *on_unusable* learns once why changed files cannot be used; their old context then stays.
+    """
+
+    def __init__(self, on_unusable: Callable[[str], None]) -> None:
+        self._on_unusable: Final = on_unusable
+        self._files: dict[Tls, ContextFiles] = {}
+        """The contexts that have been made."""
+        self._first_reads: dict[Tls, asyncio.Task[ssl.SSLContext]] = {}
+        self._following: asyncio.Task[None] | None = None
 
     def forget_files(self) -> None:
-        """Read certificates and keys again when they are needed next."""
-        self._tasks.clear()
-        self._resumable.clear()
+        """Drop all contexts, as the checks may have changed; running probes keep theirs."""
+        self._files.clear()
+        self._first_reads.clear()
 
-    def use(self, tls: Tls, then: Callable[[], None]) -> None:
+    def close(self) -> None:
+        """Stop following the files."""
+        self.forget_files()
+        if self._following is not None:
+            self._following.cancel()
+
+    def use(self, tls: Tls, then: Callable[[GetContext], None]) -> None:
         """Call *then* when the context of *tls* is ready: at once, or after its files were read."""
-        task = self._tasks.get(tls)
-        if task is None or (task.done() and (task.cancelled() or task.exception())):
-            made = asyncio.to_thread(make_context, tls)
-            task = asyncio.get_running_loop().create_task(made)
-            self._tasks[tls] = task
-            # Retrieve the exception, because the probe may have ended.
-            task.add_done_callback(lambda done: done.cancelled() or done.exception())
-        if task.done():
-            then()
-        else:
-            task.add_done_callback(lambda _: then())
+        if (known := self._files.get(tls)) is not None:
+            then(lambda: known.current)
+            return
+        if (task := self._first_reads.get(tls)) is None:
+            files = RenewedFiles(_paths(tls), partial(make_context, tls))
+            task = self._first_reads[tls] = asyncio.create_task(asyncio.to_thread(files.refresh))
+            task.add_done_callback(partial(self._on_first_read, tls, files))
+        task.add_done_callback(lambda done: None if done.cancelled() else then(done.result))
 
-    def take(self, tls: Tls) -> ssl.SSLContext:
-        """Return the context. Raises :class:`ProbeError` with ``INTERNAL`` if a file is invalid."""
-        task = self._tasks.get(tls)
-        if task is None or not task.done() or task.cancelled():  # forget_files() was called
-            raise ProbeError(Phase.INTERNAL, "the TLS files are being read again")
-        return task.result()
+    def _on_first_read(
+        self, tls: Tls, files: ContextFiles, task: asyncio.Task[ssl.SSLContext]
+    ) -> None:
+        has_failed = task.cancelled() or task.exception() is not None
+        if self._first_reads.get(tls) is not task:  # forget_files() was called
+            return
+        del self._first_reads[tls]
+        if not has_failed:  # otherwise the next probe tries again
+            self._files[tls] = files
+            if files.paths and self._following is None:
+                self._following = asyncio.create_task(self._follow())
 
-    def resume(self, session: "TlsSession", server: Hashable) -> None:
-        """Let the new *session* resume the last one with *server*."""
-        last, expires = self._resumable.get((session.object.context, server), (None, 0.0))
-        session.is_wanted = monotonic() >= expires
-        if last is not None and not session.is_wanted:
-            session.object.session, session.resumes = last, True
+    async def _follow(self) -> None:
+        """Look at the files apart from the probes, so that no probe waits for a disk."""
+        reported: set[str] = set()
+        while True:
+            await asyncio.sleep(RENEW_INTERVAL)
+            problems = await asyncio.to_thread(_refresh, list(self._files.values()))
+            for problem in sorted(problems - reported):
+                self._on_unusable(problem)
+            reported = problems
 
-    def remember(self, session: "TlsSession", server: Hashable) -> None:
-        """Keep the *session* that has ended. A server that refuses one gets none for a while."""
-        key, expires = (session.object.context, server), monotonic() + RESUME_TIMEOUT
-        if session.is_wanted and session.established:
-            self._resumable[key] = session.object.session, expires
-        elif session.resumes and not (session.established and session.object.session_reused):
-            self._resumable[key] = None, expires
+
+def _refresh(contexts: Iterable[ContextFiles]) -> set[str]:
+    """Read the files that have changed; return why some cannot be used."""
+    problems = set()
+    for files in contexts:
+        try:
+            files.refresh()
+        except (ProbeError, ssl.SSLError) as error:
+            problems.add(str(error))
+    return problems
+
+
+def _paths(tls: Tls) -> list[str]:
+    """Return what :func:`make_context` reads."""
+    paths = [tls.certificate, tls.key] if tls.certificate else []
+    if tls.verify and tls.ca:
+        paths.append(tls.ca)
+    elif tls.verify:
+        store = ssl.get_default_verify_paths()
+        paths.append(os.environ.get(store.openssl_cafile_env, store.openssl_cafile))
+        paths.append(os.environ.get(store.openssl_capath_env, store.openssl_capath))
+    return paths
 
 
 @final
 class TlsSession:
-    """The TLS state of one connection, in memory. *name* is the server name to request."""
+    """The TLS state of one connection, in memory. *name* is the server name to request.
 
-    __slots__ = ("established", "expires", "incoming", "is_wanted", "object", "outgoing", "resumes")
+    None is resumed: each read of ``SSLObject.session`` leaks it in Python 3.11 (CPython gh-116810).
+    """
+
+    __slots__ = ("established", "expires", "incoming", "object", "outgoing")
 
     def __init__(self, context: ssl.SSLContext, name: str | None) -> None:
         self.incoming: Final = ssl.MemoryBIO()
         self.outgoing: Final = ssl.MemoryBIO()
         self.object: Final = context.wrap_bio(self.incoming, self.outgoing, server_hostname=name)
         self.established = False
-        self.resumes = self.is_wanted = False
-        """Whether it tries to resume an earlier session, and whether later ones may resume it."""
         self.expires: float | None = None
         """When the server's certificate expires, in seconds of the system clock."""
 
@@ -213,12 +251,6 @@ def make_context(tls: Tls) -> ssl.SSLContext:
     _set_demands(context, tls)
     what = ""
     try:
-        if tls.verify:
-            what = f"ca {tls.ca or 'of the system'}"
-            if tls.ca:
-                context.load_verify_locations(tls.ca)
-            else:
-                context.load_default_certs()
         if tls.certificate:
             what = f"certificate {tls.certificate}"
             _readable(tls.certificate)
@@ -226,6 +258,13 @@ def make_context(tls: Tls) -> ssl.SSLContext:
                 what = f"key {tls.key}"
                 _readable(tls.key)
             context.load_cert_chain(tls.certificate, tls.key or None, tls.password or _no_password)
+        # Last, because the system's store is slow to load, and unusable files are tried often.
+        if tls.verify:
+            what = f"ca {tls.ca or 'of the system'}"
+            if tls.ca:
+                context.load_verify_locations(tls.ca)
+            else:
+                context.load_default_certs()
     except ssl.SSLError as error:
         detail = describe_tls_error(error)
         if tls.password:

@@ -18,7 +18,6 @@ from support.traffic.http_servers import answer, blackhole, certificates, free_p
 from support.traffic.single_probes import Prober
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, HttpVersion, Phase, Tls, Url
-from lvskeeper.probes.tls import RESUME_TIMEOUT
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock]
@@ -359,42 +358,3 @@ async def test_a_server_that_wants_a_client_certificate_refuses_in_tls(
         await serving_one
     assert result.phase is Phase.TLS
     assert "alert" in result.detail
-
-
-@contextlib.asynccontextmanager
-async def resuming_server(pem, version):
-    """Yield a check, the server's context, and whether each request came in a resumed session."""
-    context, resumed = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), []
-    context.load_cert_chain(pem / "server.pem", pem / "server.key")
-    context.maximum_version = version
-
-    async def serve(reader, writer):
-        await reader.readuntil(b"\r\n\r\n")
-        resumed.append(writer.get_extra_info("ssl_object").session_reused)
-        writer.write(b"HTTP/1.0 200 OK\r\nContent-Length: 0\r\n\r\n")
-
-    async with serving(serve, context) as port:
-        yield check(port, Tls(resumes=True), Url("/")), context, resumed
-
-
-versions = pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-
-
-@versions
-async def test_a_session_is_resumed_for_a_limited_time(prober, pem, version, monkeypatch):
-    async with resuming_server(pem, version) as (spec, _, resumed):
-        for now in (1, 2, 2 + RESUME_TIMEOUT, 3 + RESUME_TIMEOUT):
-            monkeypatch.setattr("lvskeeper.probes.tls.monotonic", lambda now=now: now)
-            assert (await prober.probe(spec)).ok
-        for _ in range(2):
-            assert (await prober.probe(replace(spec, tls=Tls()))).ok
-    assert resumed == [False, True, False, True, False, False]
-
-
-@versions
-async def test_a_server_that_aborts_a_resumed_handshake_passes(prober, pem, version):
-    async with resuming_server(pem, version) as (spec, context, resumed):
-        alerts = iter([None, ssl.ALERT_DESCRIPTION_INTERNAL_ERROR, None, None])
-        context.sni_callback = lambda *_: next(alerts, ssl.ALERT_DESCRIPTION_INTERNAL_ERROR)
-        assert [(await prober.probe(spec)).ok for _ in range(4)] == [True, True, True, False]
-    assert resumed == [False] * 3

@@ -8,6 +8,7 @@ from zlib import crc32
 import msgspec
 
 from lvskeeper.core.health.agent import AgentState
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.units import NO_ADDRESS, Address, format_address, format_endpoint
 
@@ -153,8 +154,6 @@ class Tls:
     """Whether a response that ends with the connection needs a TLS close_notify."""
     expiry: int = 0
     """Days before the server's certificate expires at which that is reported; 0 means never."""
-    resumes: bool = False
-    """Whether a probe may resume the session of an earlier one, which tests no certificate."""
 
 
 @final
@@ -308,6 +307,8 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     """
     raw_ping: bool = False
     """Whether pings use a raw socket, which needs CAP_NET_RAW as VRRP does, but no sysctl."""
+    fallback: "CheckSpec | None" = None
+    """``vrrp_check`` only: the probe that follows if the port refuses this one."""
 
     @property
     def target(self) -> "CheckSpec":
@@ -461,6 +462,8 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False):
     """Seconds that its last handshake took, if the probe did more than connect."""
     output: str = ""
     """The last line of a script's output, with which *detail* ends."""
+    cause: Cause | None = None
+    """Why it has failed, if advice can follow from that."""
 
     @property
     def ok(self) -> bool:

@@ -85,31 +85,17 @@ class Cluster:
         self._credentials = NodeCredentials(spec)
         self._client = NodeClient(spec, self._credentials)
         self._report: asyncio.Task[bytes] | None = None
+        self._serving: asyncio.Task[None] | None = None
         self._reported = float("-inf")
         self._refresh = Refresh(self.view, REPORT_CACHE_TIMEOUT)
 
     async def run(self) -> None:
         """Answer other nodes until cancelled."""
-        serving: asyncio.Task[None] | None = None
         early_until = asyncio.get_running_loop().time() + COMPARE_INTERVAL
         retrying = asyncio.create_task(self._retry_silent_nodes())
         try:
             while True:
-                interval = COMPARE_INTERVAL
-                try:
-                    credentials = self._credentials.refresh()
-                    if serving is None or serving.done():
-                        # Unusable files keep the long interval, because it is costly to read them.
-                        interval = RETRY_INTERVAL
-                        listener = open_listener(self._spec)
-                        work = serve_nodes(listener, self._credentials, self.report, self._fetch)
-                        serving = asyncio.create_task(work)
-                        interval = COMPARE_INTERVAL
-                    problem = expiry_problem(credentials, self._spec.certificate)
-                    await self._note(problem, "Renew it; a restart is not needed.")
-                    await self._compare()
-                except OperatorError as error:
-                    await self._note(error.message, error.hint)
+                interval = await self._serve_and_compare()
                 if not self._complete and asyncio.get_running_loop().time() < early_until:
                     interval = min(interval, EARLY_COMPARE_INTERVAL)
                 with contextlib.suppress(TimeoutError):
@@ -118,11 +104,39 @@ class Cluster:
                 self._soon.clear()
         finally:
             self._refresh.cancel()
-            tasks = {retrying} if serving is None else {retrying, serving}
+            tasks = {retrying} if self._serving is None else {retrying, self._serving}
             for task in tasks:
                 task.cancel()
             await asyncio.wait(tasks)
             await self._client.close()
+
+    async def _serve_and_compare(self) -> float:
+        """Follow the files, listen and compare; return the seconds until the next time."""
+        try:
+            problem = expiry_problem(self._credentials.refresh(), self._spec.certificate)
+            hint = "Renew it; a restart is not needed."
+        except OperatorError as error:
+            problem, hint = error.message, error.hint
+        if not self._credentials.is_read:
+            await self._note(problem, hint)
+            return COMPARE_INTERVAL  # not sooner, because it is costly to read the files
+        try:
+            self._listen()
+        except OperatorError as error:
+            await self._note(error.message, error.hint)
+            return RETRY_INTERVAL
+        await self._note(problem, hint)
+        try:
+            await self._compare()
+        except OperatorError as error:
+            await self._note(error.message, error.hint)
+        return COMPARE_INTERVAL
+
+    def _listen(self) -> None:
+        if self._serving is None or self._serving.done():
+            listener = open_listener(self._spec)
+            work = serve_nodes(listener, self._credentials, self.report, self._fetch)
+            self._serving = asyncio.create_task(work)
 
     async def _retry_silent_nodes(self) -> None:
         """Compare as soon as a node answers again, so that status no longer reports it."""

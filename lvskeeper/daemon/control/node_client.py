@@ -84,7 +84,12 @@ class NodeClient:
         return b"", problem
 
     async def _exchange(self, node: NodeSpec, method: str, path: str) -> bytes:
-        credentials = self._credentials.refresh()
+        try:
+            credentials = self._credentials.refresh()
+        except OperatorError:
+            if not self._credentials.is_read:
+                raise
+            credentials = self._credentials.current  # a renewal may be half done
         host = f"[{node.address}]" if ":" in node.address else node.address
         async with self._session.request(
             method,

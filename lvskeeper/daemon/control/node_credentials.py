@@ -12,6 +12,7 @@ from msgspec import Struct
 from lvskeeper.core.health.certificate import not_after
 from lvskeeper.daemon.runtime.cluster_token import check_secret, read_token, unusable
 from lvskeeper.daemon.specs.cluster import ClusterSpec
+from lvskeeper.kernel.system.renewed_files import RenewedFiles
 from lvskeeper.probes.tls import describe_tls_error
 
 
@@ -27,40 +28,12 @@ class Credentials(Struct, frozen=True):
 
 
 @final
-class NodeCredentials:
-    """The credentials in the files of *spec*."""
+class NodeCredentials(RenewedFiles[Credentials]):
+    """The credentials in the files of *spec*; reading them may raise :class:`OperatorError`."""
 
     def __init__(self, spec: ClusterSpec) -> None:
-        self._spec = spec
-        self._seen: tuple[object, ...] = ()
-        self._read: Credentials | None = None
-
-    @property
-    def current(self) -> Credentials:
-        """The credentials that were usable at the last :meth:`refresh`."""
-        assert self._read is not None
-        return self._read
-
-    def refresh(self) -> Credentials:
-        """Return the credentials, read again if a file changed.
-
-        Raises :class:`OperatorError` if one cannot be used; :attr:`current` then stays.
-        """
-        spec = self._spec
-        files = (spec.token_file, spec.certificate, spec.key or spec.certificate, spec.ca)
-        seen = tuple(map(file_signature, files))
-        if self._read is None or seen != self._seen:
-            self._read, self._seen = read_credentials(spec), seen
-        return self._read
-
-
-def file_signature(path: str) -> tuple[int, ...]:
-    """Return a value that changes with the file *path*."""
-    try:
-        found = Path(path).stat()
-    except OSError:
-        return ()
-    return found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size
+        paths = spec.token_file, spec.certificate, spec.key, spec.ca
+        super().__init__(paths, lambda: read_credentials(spec))
 
 
 def read_credentials(spec: ClusterSpec) -> Credentials:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, final
 from aiohttp import web
 
 from lvskeeper.daemon.control.http_server import BACKLOG, BoundedHttpServer, Handler
-from lvskeeper.daemon.control.node_credentials import file_signature, server_context
+from lvskeeper.daemon.control.node_credentials import server_context
 from lvskeeper.daemon.control.status_page import (
     HEADERS,
     MAX_CONNECTIONS,
@@ -28,6 +28,7 @@ from lvskeeper.daemon.control.turns import Turns
 from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import index_of, ways_out
+from lvskeeper.kernel.system.renewed_files import RenewedFiles
 from lvskeeper.units import parse_address
 
 if TYPE_CHECKING:
@@ -69,7 +70,8 @@ class RemoteWeb:
         self._report: Final = report
         self._allowed: Final = [ipaddress.ip_network(text) for text in spec.allowed]
         self._tls: ssl.SSLContext | None = None
-        self._files: tuple[object, ...] = ()
+        read = partial(server_context, spec.certificate, spec.key or spec.certificate)
+        self._files: Final = RenewedFiles((spec.certificate, spec.key), read)
         self._clients: list[tuple[str, socket.socket]] = []
         self._refuse: Final = refuse
         self._scrapes: Final = defaultdict[frozenset[str], Turns[_Answer]](Turns)
@@ -89,7 +91,8 @@ class RemoteWeb:
                 problem = hint = ""
                 self.is_open = False
                 try:
-                    self._read_certificate()
+                    if self._spec.certificate:  # after an error, the old one stays
+                        self._tls = self._files.refresh()
                     if serving is None or serving.done():
                         serving = asyncio.create_task(self._serve(self._listen()))
                     self.is_open = True
@@ -105,13 +108,6 @@ class RemoteWeb:
             if serving is not None:
                 serving.cancel()
                 await asyncio.wait({serving})
-
-    def _read_certificate(self) -> None:
-        """Read it again if it has changed; after an error, the old one stays."""
-        certificate, key = self._spec.certificate, self._spec.key or self._spec.certificate
-        files = file_signature(certificate), file_signature(key)
-        if certificate and files != self._files:
-            self._tls, self._files = server_context(certificate, key), files
 
     def _check_address(self) -> None:
         """Raise if no client can reach the address; the socket waits for it nevertheless."""

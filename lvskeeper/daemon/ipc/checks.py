@@ -7,10 +7,14 @@ from typing import Final, final
 
 from msgspec import Struct
 
+from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.core.health.spec import CheckSpec
 
 PING, RELOAD = b"p", b"r"
-"""What the supervisor sends on its own channel; the check process repeats it."""
+"""What the supervisor sends on its own channel. The check process answers each with an empty line.
+
+Any other line from it is a JSON string that says why renewed TLS files cannot be used.
+"""
 NO_ANSWER: Final = "the check process does not answer"
 
 
@@ -33,3 +37,4 @@ class CheckVerdict(Struct, frozen=True):
     well: bool | None
     """``None`` if the check could not run."""
     reason: str
+    diagnosis: Diagnosis | None = None

@@ -5,6 +5,7 @@ As a fork of the supervisor, it needs less memory than a script host.
 
 import asyncio
 import contextlib
+import json
 import socket
 import time
 from typing import Final, final
@@ -13,6 +14,7 @@ from lvskeeper.daemon.ipc.checks import PING, RELOAD
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.fork import describe_status, end_child, fork_child
 from lvskeeper.observe.events import catalogue as events
+from lvskeeper.observe.events.health import TlsFilesUnusable
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
@@ -21,6 +23,7 @@ PING_INTERVAL: Final = 10.0
 MISSED_PINGS: Final = 3
 """After so many pings without an answer, the process counts as stuck."""
 END_TIMEOUT: Final = 1.0
+READ_SIZE: Final = 4096
 
 
 @final
@@ -34,7 +37,7 @@ class CheckProcess:
         self._running: Final = tasks.create_task(self._run())
 
     def reload(self) -> None:
-        """Let the process read certificates and keys again."""
+        """Let the process drop what it keeps for the checks of the old configuration."""
         self._send(RELOAD)
 
     async def close(self) -> None:
@@ -74,12 +77,16 @@ class CheckProcess:
     async def _watch(self, channel: socket.socket) -> None:
         """Return when the process has ended, or is stuck."""
         channel.setblocking(False)
-        self._channel, missed = channel, 0
+        self._channel, missed, unread = channel, 0, b""
         while missed <= MISSED_PINGS:
             try:
                 async with asyncio.timeout(PING_INTERVAL):
-                    if not await asyncio.get_running_loop().sock_recv(channel, 1):
-                        return
+                    data = await asyncio.get_running_loop().sock_recv(channel, READ_SIZE)
+                if not data:
+                    return
+                *lines, unread = (unread + data).split(b"\n")
+                for line in filter(None, lines):
+                    self._emit(TlsFilesUnusable(json.loads(line)))
                 missed = 0
             except TimeoutError:
                 missed += 1

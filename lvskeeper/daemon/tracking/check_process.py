@@ -14,19 +14,23 @@ from lvskeeper.daemon.ipc.packets import PacketSocket
 from lvskeeper.daemon.runtime.fork import abort_on_unhandled_error
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.errors import ExitStatus
-from lvskeeper.probes.service_check import ServiceChecks
+from lvskeeper.probes.service_check import ServiceChecks, ServiceVerdict
 
 NICE: Final = -10
 """So that probes run in time on a busy machine."""
 
 
 async def _serve(supervisor: socket.socket, router: socket.socket) -> None:
-    loop, checks = asyncio.get_running_loop(), ServiceChecks()
+    def report(reason: str) -> None:
+        with contextlib.suppress(OSError):  # the supervisor has ended, or is stuck
+            supervisor.send(msgspec.json.encode(reason) + b"\n")
+
+    loop, checks = asyncio.get_running_loop(), ServiceChecks(report)
     loop.set_exception_handler(abort_on_unhandled_error)
     decoder = msgspec.json.Decoder(CheckOrder)
 
-    def answer(number: int, well: bool | None, reason: str) -> None:
-        packets.send(msgspec.json.encode(CheckVerdict(number, well, reason)))
+    def answer(number: int, verdict: ServiceVerdict) -> None:
+        packets.send(msgspec.json.encode(CheckVerdict(number, *verdict)))
 
     def on_packet(packet: bytes) -> None:
         if (order := decoder.decode(packet)).expires > loop.time():
@@ -38,7 +42,7 @@ async def _serve(supervisor: socket.socket, router: socket.socket) -> None:
         while said := await loop.sock_recv(supervisor, 1):
             if said == RELOAD:
                 checks.runner.forget_files()
-            await loop.sock_sendall(supervisor, said)
+            await loop.sock_sendall(supervisor, b"\n")
 
 
 def checks_main(supervisor: socket.socket, router: socket.socket) -> int:

@@ -132,6 +132,21 @@ class CertificateExpires(Event, frozen=True):
 
 
 @final
+class TlsFilesUnusable(Event, frozen=True):
+    """A certificate, key or CA file of a check has changed, and cannot be used.
+
+    The check keeps what it has read before, until the files can be used or until a reload.
+    """
+
+    NAME: ClassVar = "tls_files_unusable"
+    LEVEL: ClassVar = Level.WARNING
+    CURE: ClassVar = (
+        "Complete the renewal, and let the daemon's user read the new files. No reload is needed."
+    )
+    reason: Annotated[str, "the file, and what is wrong with it"]
+
+
+@final
 class WeightChanged(Event, frozen=True):
     """A check changed the weight of a real server."""
 

@@ -20,7 +20,7 @@ def loaded(text):
 def test_the_manual_asks_this_machine_and_gets_no_message(name):
     found = loaded(manual_file(name))
     assert not found.diagnostics
-    ((probe,),) = (check.probes for check in compile_router(found.config).checks)
+    (probe,) = compile_router(found.config).checks[0].probes
     assert str(probe).endswith(f" 127.0.0.1:{RECIPES[name].port}")
     assert probe.connect_timeout == 1
 
@@ -50,11 +50,3 @@ def test_a_mistake_is_named(edits, words):
     for old, new in edits.items():
         text = text.replace(old, new)
     assert words in " ".join(f"{it.message} {it.hint}" for it in loaded(text).diagnostics)
-
-
-@pytest.mark.parametrize(
-    ("line", "resumes"), [("", True), ("verify", False), ("certificate /a", False)]
-)
-def test_only_a_check_that_tests_no_certificate_resumes_sessions(line, resumes):
-    (check,) = compile_router(loaded(API.replace(PORT, f"{PORT}\n{line}")).config).checks
-    assert check.probes[0].tls.resumes is resumes

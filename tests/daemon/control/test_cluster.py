@@ -320,3 +320,25 @@ async def test_renewed_files_are_used_without_a_restart(
 
         await until_all_answer(one)
         await until_all_answer(two)
+
+
+async def test_half_a_renewal_is_reported_once_and_stops_nothing(
+    files: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("lvskeeper.daemon.control.cluster.COMPARE_INTERVAL", 0.05)
+    port, supervisor = free_port(), Supervisor()
+    spec = spec_of(files, "one", port, "one", "two")
+    async with (
+        node(spec, supervisor) as one,
+        node(spec_of(files, "two", port, "one", "two"), Supervisor()) as two,
+    ):
+        (files / "new").write_text("-----BEGIN CERTIFICATE-----\nMIIB")
+        (files / "new").chmod(0o600)
+        (files / "new").replace(spec.certificate)
+        await until(lambda: supervisor.problems)
+        for _ in range(2):  # the comparisons go on
+            one._last = None
+            await until(one.summary)
+        await until_all_answer(one)
+        await until_all_answer(two)
+    assert len(supervisor.problems) == 1

@@ -12,9 +12,9 @@ from lvskeeper.probes.runner import MAX_SOCKETS, ProbeRunner
 class Prober:
     """Makes probes, and waits for the result of each."""
 
-    def __init__(self, limit: int = MAX_SOCKETS) -> None:
+    def __init__(self, limit: int = MAX_SOCKETS, on_unusable=lambda _reason: None) -> None:
         self._results: dict[int, asyncio.Future[ProbeResult]] = {}
-        self._runner = ProbeRunner[int](self._on_result, limit=limit)
+        self._runner = ProbeRunner[int](self._on_result, limit=limit, on_unusable=on_unusable)
         self.reconnect = self._runner.reconnect
         self._number = 0
 

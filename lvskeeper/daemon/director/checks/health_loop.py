@@ -41,6 +41,7 @@ from lvskeeper.daemon.director.checks.shortages import Shortages
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
+from lvskeeper.observe.events.health import TlsFilesUnusable
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import Address
@@ -97,6 +98,7 @@ class HealthLoop:
                 CheckKind.BFD: self._sessions.probe,
                 CheckKind.AGENT: partial(probe_agent, {} if agents is None else agents),
             },
+            on_unusable=lambda reason: emit(TlsFilesUnusable(reason)),
         )
         self._paused: frozenset[str] = frozenset()
         """Virtual servers whose checks are paused."""
