@@ -6,32 +6,32 @@ from collections.abc import Iterator, Sequence
 from lvskeeper.daemon.specs.router import TrackedCheck
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.observe.status.check_advice import check_advice
-from lvskeeper.probes.service_check import ServiceChecks
+from lvskeeper.probes.service_check import ServiceChecks, ServiceVerdict
+from lvskeeper.units import format_address
 
 
 def vrrp_checks(needs: Needs) -> Iterator[Finding]:
     """Yield the result of each."""
     checks = needs.router.checks if needs.router else ()
     verdicts = asyncio.run(_run(checks)) if checks else ()
-    for check, (well, reason) in zip(checks, verdicts, strict=True):
+    vips = {format_address(place.address) for place in needs.vips}
+    for check, (well, reason, diagnosis) in zip(checks, verdicts, strict=True):
         name = f"vrrp_check {check.name}"
         if well is None:
             yield problem("checks", f"{name} cannot run: {reason}")
         elif well:
             yield ok("checks", f"{name} passes")
         else:
-            advice = check_advice(reason) or "repair the service, or the check"
+            advice = check_advice(diagnosis, vips=vips) or "repair the service, or the check"
             yield warning("checks", f"{name} fails: {reason}", f"({advice})")
 
 
-async def _run(checks: Sequence[TrackedCheck]) -> list[tuple[bool | None, str]]:
+async def _run(checks: Sequence[TrackedCheck]) -> list[ServiceVerdict]:
     running = ServiceChecks()
 
-    def start(check: TrackedCheck) -> asyncio.Future[tuple[bool | None, str]]:
-        verdict = asyncio.Future[tuple[bool | None, str]]()
-        running.start(
-            check.probes, check.spec.limit, lambda well, why: verdict.set_result((well, why))
-        )
+    def start(check: TrackedCheck) -> asyncio.Future[ServiceVerdict]:
+        verdict = asyncio.Future[ServiceVerdict]()
+        running.start(check.probes, check.spec.limit, verdict.set_result)
         return verdict
 
     try:

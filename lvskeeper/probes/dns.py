@@ -6,6 +6,7 @@ truncated reply is requested again over TCP (RFC 7766).
 
 from typing import Final, final
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.dns import RCODES, TYPES, answer_code, encode_question, plain_value
 from lvskeeper.core.health.spec import CheckSpec, Dns, Phase
 from lvskeeper.probes.errors import ProbeError, one_line
@@ -15,6 +16,7 @@ LENGTH: Final = 2
 """Bytes before a message over TCP, with its length."""
 FLAGS, TRUNCATED = 2, 0x02
 """Byte of the header with the flag TC (RFC 1035, 4.1.1)."""
+NXDOMAIN, REFUSED = 3, 5
 ANY: Final = TYPES["ANY"]
 """The query type for records of all types; no record itself has this type."""
 
@@ -42,7 +44,8 @@ class DnsQuestion:
             return False
         if code:
             text = RCODES.get(code, "")
-            raise ProbeError(Phase.STATUS, f"response code {code} {text}".rstrip())
+            cause = Cause.UNKNOWN_NAME if code in {NXDOMAIN, REFUSED} else None
+            raise ProbeError(Phase.STATUS, f"response code {code} {text}".rstrip(), cause=cause)
         if self._dns.wanted is not None:
             self.truncated = bool(data[FLAGS] & TRUNCATED)
             if not self.truncated:

@@ -19,6 +19,7 @@ from socket import SocketType
 from time import monotonic
 from typing import Any, Final, final
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import Phase, ProbeResult, TcpOffer
 from lvskeeper.probes.closing import ClosingSockets
 from lvskeeper.probes.errors import ProbeError, describe_os_error, os_error_phase, timeout_detail
@@ -123,7 +124,9 @@ class Flow(ABC):
         self._release()
         self.result = self.result or ProbeResult(Phase.INTERNAL, "dropped")
 
-    def end(self, phase: Phase, detail: str = "", errno: int = 0) -> None:
+    def end(
+        self, phase: Phase, detail: str = "", errno: int = 0, cause: Cause | None = None
+    ) -> None:
         """End with a result, and have it reported."""
         if self.result is None:
             self._release()
@@ -143,6 +146,8 @@ class Flow(ABC):
                 errno,
                 False,
                 self.round_trip,
+                "",
+                cause,
             )
             self._engine.ended(self)
 
@@ -150,13 +155,22 @@ class Flow(ABC):
         """End with the result that *error* means."""
         match error:
             case ProbeError():
-                self.end(error.phase, error.detail, error.errno)
+                self.end(error.phase, error.detail, error.errno, self._cause_of(error))
             case OSError():
                 self.end(
-                    os_error_phase(error, self.phase), describe_os_error(error), error.errno or 0
+                    os_error_phase(error, self.phase),
+                    describe_os_error(error),
+                    error.errno or 0,
+                    self._cause_of(error),
                 )
             case _:
                 self.end(Phase.INTERNAL, f"{type(error).__name__}: {error}")
+
+    def _cause_of(self, error: ProbeError | OSError) -> Cause | None:
+        """Return what *error* means at this step of the probe."""
+        if isinstance(error, ConnectionRefusedError):
+            return Cause.TCP_REFUSED if self.phase is Phase.CONNECT else Cause.UDP_REFUSED
+        return error.cause if isinstance(error, ProbeError) else None
 
     def _release(self) -> None:
         """Release the timeout and the socket."""

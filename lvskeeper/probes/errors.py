@@ -5,6 +5,7 @@ import os
 import re
 from typing import Final, final
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.units import format_duration
 
@@ -32,6 +33,8 @@ _OWN: Final = EXHAUSTED | {errno.EPERM}
 
 _ECHO: Final = 4
 """This many matching bytes in a row count as an echo: a server may quote only a part."""
+_PLAIN_WORD: Final = re.compile(rb"(?<![\w\\%])(?:[A-Z]?[a-z]+|[A-Z]+)(?!\w)")
+"""A word of the server's language, as opposed to an echo that follows an escape."""
 _SHOWN: Final = 320
 """Bytes; :func:`one_line` reads no more."""
 
@@ -40,9 +43,12 @@ _SHOWN: Final = 320
 class ProbeError(Exception):
     """The probe has failed in *phase*, for the reason *detail*."""
 
-    def __init__(self, phase: Phase, detail: str, errno: int = 0) -> None:
+    def __init__(
+        self, phase: Phase, detail: str, errno: int = 0, cause: Cause | None = None
+    ) -> None:
         super().__init__(detail)
         self.errno = errno
+        self.cause = cause
         self.phase = phase
         self.detail = detail
 
@@ -80,4 +86,11 @@ def without_echo(answer: bytes | bytearray, sent: bytes) -> str:
     for short in re.finditer(rb"\b\w{1,3}\b", start):
         if short[0] in words:
             shown[short.start() : short.end()] = b"*" * len(short[0])
+    for found in _PLAIN_WORD.finditer(start):
+        plain = found[0].lower()
+        if plain in sent.lower():
+            if b"*" in shown[found.start() : found.end()]:
+                shown[found.start() : found.end()] = b"*" * len(plain)
+        elif not any(len(word) >= _ECHO and word.lower() in plain for word in words):
+            shown[found.start() : found.end()] = found[0]  # it only shares some letters
     return shown.decode("latin-1")

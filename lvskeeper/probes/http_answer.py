@@ -11,6 +11,7 @@ from base64 import b64encode
 from functools import lru_cache
 from typing import Final, final
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import USER_AGENT, HttpVersion, Phase, Url
 from lvskeeper.probes.errors import ProbeError, one_line
 
@@ -38,6 +39,16 @@ _CLOSE: Final = re.compile(rb"\nconnection[ \t]*:[^\n]*\bclose\b", re.IGNORECASE
 _REQUEST_TIMEOUT: Final = 408
 """Some servers send this status when they close an idle connection."""
 _NO_BODY: Final = frozenset({204, 304})
+_CAUSES: Final = {
+    **dict.fromkeys(range(300, 310), Cause.REDIRECT),
+    400: Cause.BAD_PLAIN_REQUEST,
+    401: Cause.UNAUTHORIZED,
+    403: Cause.FORBIDDEN,
+    404: Cause.UNKNOWN_PAGE,
+    421: Cause.UNKNOWN_PAGE,
+    426: Cause.HTTP_VERSION,
+    505: Cause.HTTP_VERSION,
+}
 _REQUEST_FORMS: Final = {
     HttpVersion.V10: ("1.0", ""),
     HttpVersion.V10C: ("1.0", "Connection: close\r\n"),
@@ -102,7 +113,7 @@ class HttpProtocol:
                 return b""
         self._head = data
         if self._heads + len(self._head) > MAX_HEAD:
-            raise ProbeError(Phase.STATUS, f"no HTTP answer: more than {MAX_HEAD} bytes of headers")
+            raise _not_http(f"more than {MAX_HEAD} bytes of headers")
         self._check_status_line()
         return b""
 
@@ -111,9 +122,8 @@ class HttpProtocol:
         if self.phase is Phase.STATUS:
             if not self._head and not self._heads:
                 detail = "the server closed the connection without an answer"
-            else:
-                detail = "no HTTP answer: the headers broke off"
-            raise ProbeError(Phase.STATUS, detail)
+                raise ProbeError(Phase.STATUS, detail, cause=Cause.REQUEST_DROPPED)
+            raise _not_http("the headers broke off")
         if self._left:
             self.remark = f"the page is {self._left} bytes shorter than its Content-Length"
         elif self._chunks is not None:
@@ -149,7 +159,9 @@ class HttpProtocol:
                 return False
             self.answered = status != _REQUEST_TIMEOUT
             expected = ", ".join(_range(low, high) for low, high in self._url.statuses)
-            raise ProbeError(Phase.STATUS, f"status {status}, wanted {expected}")
+            raise ProbeError(
+                Phase.STATUS, f"status {status}, wanted {expected}", cause=_CAUSES.get(status)
+            )
         self.phase, self.doing = Phase.BODY, "reading the body"
         self._left, self._chunks = length, _Chunks() if chunked else None
         return True
@@ -194,7 +206,9 @@ class HttpProtocol:
         if self._digest is not None:
             wanted, found = self._url.digest.lower(), self._digest.hexdigest()
             if found != wanted:
-                raise ProbeError(Phase.BODY, f"digest {found}, wanted {wanted}")
+                raise ProbeError(
+                    Phase.BODY, f"digest {found}, wanted {wanted}", cause=Cause.OTHER_DIGEST
+                )
         self.done = True
 
 
@@ -207,6 +221,10 @@ def _request(url: Url, host: str, version: HttpVersion, user_agent: str) -> byte
     ).encode("utf-8", "replace")
 
 
+def _not_http(why: str) -> ProbeError:
+    return ProbeError(Phase.STATUS, f"no HTTP answer: {why}", cause=Cause.NOT_HTTP)
+
+
 def _range(low: int, high: int) -> str:
     return str(low) if low == high else f"{low}-{high}"
 
@@ -216,7 +234,7 @@ def _status(head: bytes) -> int:
     found = _STATUS.match(head)
     if found is None:
         text = one_line(head.partition(b"\n")[0].decode("latin-1"), 40)
-        raise ProbeError(Phase.STATUS, f"no HTTP answer: '{text}'")
+        raise _not_http(f"'{text}'")
     return int(found[1])
 
 

@@ -1,6 +1,7 @@
 """Runs the probes of a ``vrrp_check`` side by side, and combines their results."""
 
 import asyncio
+import errno
 from collections.abc import Callable, Sequence
 from itertools import count
 from typing import Final, NamedTuple, TypeAlias, final
@@ -17,6 +18,10 @@ EXTRA_TIMEOUT: Final = 0.15
 """Seconds. A probe's own timeout comes first, because it says what the probe has waited for."""
 _NO_RESULT: Final = frozenset({Phase.INTERNAL, Phase.SILENT})
 _REFUSALS: Final = frozenset({Cause.TCP_REFUSED, Cause.UDP_REFUSED})
+_NO_SERVER: Final = frozenset({
+    errno.ECONNREFUSED, errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL, errno.ENETUNREACH, errno.EPERM,
+})  # fmt: skip
+"""Errors of a fallback after which the first refusal counts, as on a machine without IPv6."""
 
 
 @final
@@ -80,12 +85,10 @@ class ServiceChecks:
         run = self._runs[number]
         probe, refusal = run.probes[index], run.refusals.get(index)
         if probe.fallback is not None and refusal is not None:
-            # A machine without IPv6 must not turn the refusal into a check that cannot run.
-            has_server = result.phase not in _NO_RESULT and result.phase is not Phase.CONNECT
-            if has_server and result.cause not in _REFUSALS:
-                probe = probe.fallback
-            else:
+            if result.errno in _NO_SERVER or result.phase is Phase.SILENT:
                 result = refusal
+            else:
+                probe = probe.fallback
         elif probe.fallback is not None and result.cause in _REFUSALS:
             run.refusals[index] = result
             self.runner.start(probe_id, probe.fallback)
@@ -106,8 +109,12 @@ class ServiceChecks:
         if is_unknown or result.cause is None:
             return ServiceVerdict(None if is_unknown else False, reason)
         has_hosts = probe.smtp is not None and probe.smtp.hosts  # any of them may have refused
-        refusal = None if has_hosts else self._ports.refusal(result.cause, probe.address, probe.port)
-        return ServiceVerdict(well=False, reason=reason, diagnosis=Diagnosis(result.cause.value, refusal))
+        refusal = (
+            None if has_hosts else self._ports.refusal(result.cause, probe.address, probe.port)
+        )
+        return ServiceVerdict(
+            well=False, reason=reason, diagnosis=Diagnosis(result.cause.value, refusal)
+        )
 
 
 def _overdue(limit: float, late: float) -> ProbeResult:

@@ -33,9 +33,13 @@ def checks(config: Config) -> dict[str, router_specs.TrackedCheck]:
     """Return each ``vrrp_check`` by its name."""
     if config.vrrp is None or not config.vrrp.checks:
         return {}
-    from lvskeeper.daemon.compile.vrrp_checks import compile_vrrp_check
+    from lvskeeper.daemon.compile.vrrp_checks import checks_for_ipv6, compile_vrrp_check
 
-    return {block.name: compile_vrrp_check(block, config) for block in config.vrrp.checks}
+    for_ipv6 = checks_for_ipv6(config.vrrp)
+    return {
+        block.name: compile_vrrp_check(block, config, for_ipv6=block.name in for_ipv6)
+        for block in config.vrrp.checks
+    }
 
 
 def files(vrrp: VrrpConfig) -> Iterator[router_specs.TrackedFile]:

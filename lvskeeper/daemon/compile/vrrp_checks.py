@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.config.model.checks import AnyCheck, Connected
+from lvskeeper.config.model.checks import AnyCheck, Connected, SmtpCheck
 from lvskeeper.config.model.config import Config, RealServer, VirtualServer
 from lvskeeper.config.model.vrrp import VrrpCheck
 from lvskeeper.config.model.vrrp_checks import USUAL_PORTS, address_of, share_of_timeout
@@ -40,7 +40,8 @@ def compile_vrrp_check(block: VrrpCheck, config: Config, *, for_ipv6: bool) -> T
 def _probe(check: AnyCheck, spec: ScriptSpec, common: Common, *, for_ipv6: bool) -> CheckSpec:
     assert isinstance(check, Connected)
     probe = _probe_of(address_of(check), check, spec, common)
-    if not for_ipv6 or check.connect_ip or check.bindto:
+    ends = check.endpoints if isinstance(check, SmtpCheck) else (check,)
+    if not for_ipv6 or check.connect_ip or any(end.bindto for end in ends):
         return probe
     # IPv4 comes first, because a port for health checks often listens only there.
     return replace(probe, fallback=_probe_of(parse_address("::1"), check, spec, common))

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool import Pool, Serving, Share
 from lvskeeper.core.health.slow_start import STEPS
@@ -379,4 +380,5 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         phase=phase,
         reason=reason,
         output=last.output if last else "",
+        diagnosis=Diagnosis(last.cause.value) if last and last.cause else None,
     )

@@ -273,8 +273,8 @@ class Resources(Component):
 
     def _view(self, found: Resource, chain: Chain, now: float) -> ResourceView:
         action, outcome = self._failures.get(found, (None, None))
-        is_probe = action is Action.CHECK and self._configs[found].vrrp_check is not None
-        keyword = action and action.value + "_command" * (not is_probe)
+        probe = self._configs[found].vrrp_check if action is Action.CHECK else None
+        keyword = action and action.value + "_command" * (probe is None)
         is_unchecked = found.phase is Phase.STARTING and action is Action.CHECK
         return ResourceView(
             found.spec.name,
@@ -286,6 +286,7 @@ class Resources(Component):
             waits_for_peer=found.phase is Phase.STARTING and chain.waits_until() > now,
             is_overdue=is_unchecked and now - found.since > found.spec.interval,
             gave_way=_gave_way(found, chain),
+            diagnosis=self._checks.diagnoses.get(probe.name) if probe else None,
         )
 
     @override

@@ -4,12 +4,13 @@ import asyncio
 import contextlib
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from itertools import count
 from typing import Final, NamedTuple, final
 
 import msgspec
 
+from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.daemon.ipc.checks import NO_ANSWER, CheckOrder, CheckVerdict
 from lvskeeper.daemon.specs.router import TrackedCheck
 
@@ -35,6 +36,14 @@ class CheckClient:
         self._open: Final[dict[int, _Open]] = {}
         self.unrun: Final[dict[str, str]] = {}
         """Why the last run of a check had no result, by its name."""
+        self.diagnoses: Final[dict[str, Diagnosis]] = {}
+        """What is known about the failure of the last run of a check, by its name."""
+
+    def keep_only(self, names: Collection[str]) -> None:
+        """Forget the last runs of all checks but *names*."""
+        for known in (self.unrun, self.diagnoses):
+            for name in known.keys() - names:
+                del known[name]
 
     def run(self, check: TrackedCheck, on_verdict: Callable[[CheckVerdict], None]) -> int:
         """Run *check* once; return the number of this run."""
@@ -74,6 +83,9 @@ class CheckClient:
         if (run := self._open.get(verdict.number)) is not None:
             self.abandon(verdict.number)
             self.unrun.pop(run.name, None)
+            self.diagnoses.pop(run.name, None)
+            if verdict.diagnosis is not None:
+                self.diagnoses[run.name] = verdict.diagnosis
             if verdict.well is None:
                 self.unrun[run.name] = verdict.reason
             run.on_verdict(verdict)

@@ -1,55 +1,91 @@
 """The mistakes in a check that usually lie behind its failure."""
 
-import re
+from collections.abc import Collection
+from ipaddress import ip_address
 from typing import Final
 
-_USUAL: Final = (
-    (
-        r"SSL_GET .*(unrecognized name|alert (handshake failure|internal error)|in the handshake)",
-        "If the server needs its name in the handshake (SNI), add `enable_sni` and `virtualhost`.",
-    ),
-    (
-        r"SSL_GET .*(wrong version number|record layer failure|packet length too long)",
-        "This port does not speak TLS: use HTTP_GET, or correct connect_port.",
-    ),
-    (
-        r"SSL_GET .*certificate required",
-        "The server wants a client certificate: give the check a `certificate` and a `key`.",
-    ),
-    (
-        r"HTTP_GET (\S+:\d?443\b.*(status 400|connection reset|server closed)|.*no HTTP answer)",
-        "This port does not answer plain HTTP: use SSL_GET for HTTPS, or else TCP_CHECK.",
-    ),
-    (
-        r"status 30\d, wanted",
-        "Checks follow no redirect: ask for the final `path`, or accept this `status_code`.",
-    ),
-    (
-        r"status 40[13], wanted",
-        "The server denies this page to the director: allow it there, or ask for another `path`.",
-    ),
-    (
-        r"status (400|404|421), wanted",
-        "Compare the `path` with the server's, and add `virtualhost` if its site has a name.",
-    ),
-    (
-        r"DNS_CHECK .*(REFUSED|NXDOMAIN)",
-        "The server must know the check's `name` and `type`; by default that is the root's SOA.",
-    ),
-    (r"status (426|505), wanted", "If the server refuses HTTP/1.0, add `http_protocol 1.1`."),
-    (
-        r"digest \w+, wanted",
-        "The `digest` is that of another page: correct it, or use `status_code` if pages change.",
-    ),
+from lvskeeper.core.health.causes import Cause, Diagnosis, Refusal
+from lvskeeper.observe.status.text_table import in_words
+
+_LOG_IN: Final = (
+    "Give its `url` a `username` and a `password`, or give SSL_GET a `certificate` and a `key`. "
+    "If any answer is enough, write `status_code 200 {}`."
 )
-_TCP_REFUSED: Final = re.compile(r"(TCP_CHECK|HTTP_GET) .*connection refused")
+_USUAL: Final[dict[str, str]] = {
+    Cause.HANDSHAKE_REFUSED: "If the server needs its name in the handshake (SNI), add "
+    "`enable_sni` and `virtualhost`.",
+    Cause.NOT_TLS: "This port does not speak TLS: use HTTP_GET, or correct connect_port.",
+    Cause.CERTIFICATE_REQUIRED: "The server wants a client certificate: give the check a "
+    "`certificate` and a `key`.",
+    Cause.NOT_HTTP: "This port does not answer plain HTTP: use SSL_GET for HTTPS, or else "
+    "TCP_CHECK.",
+    Cause.REQUEST_DROPPED: "If this port speaks TLS, use SSL_GET. Otherwise, read the server's log.",
+    Cause.BAD_PLAIN_REQUEST: "If this port speaks TLS, use SSL_GET. Otherwise, compare the `path` "
+    "with the server's, and add `virtualhost` if its site has a name.",
+    Cause.REDIRECT: "Checks follow no redirect: ask for the final `path`, or accept this "
+    "`status_code`.",
+    Cause.UNAUTHORIZED: f"The server wants a valid login. {_LOG_IN.format(401)}",
+    Cause.FORBIDDEN: "The server denies this page: allow it there, or let the check log in. "
+    + _LOG_IN.format(403),
+    Cause.UNKNOWN_PAGE: "Compare the `path` with the server's, and add `virtualhost` if its site "
+    "has a name.",
+    Cause.UNKNOWN_NAME: "The server must know the check's `name` and `type`; by default that is "
+    "the root's SOA.",
+    Cause.HTTP_VERSION: "If the server refuses HTTP/1.0, add `http_protocol 1.1`.",
+    Cause.OTHER_DIGEST: "The `digest` is that of another page: correct it, or use `status_code` "
+    "if pages change.",
+}
+_LOOPBACK: Final = {4: "127.0.0.1", 6: "::1"}
 
 
-def check_advice(failure: str, *, is_udp: bool = False) -> str:
-    """Return the next step for *failure*, a check's name and reason; empty if none is known."""
-    if is_udp and _TCP_REFUSED.search(failure):
+def check_advice(
+    diagnosis: Diagnosis | None, *, is_udp: bool = False, vips: Collection[str] = ()
+) -> str:
+    """Return the next step for a failed check; empty if none is known.
+
+    *is_udp* is whether clients of the service use UDP. The check must not ask any of *vips*.
+    """
+    if diagnosis is None:
+        return ""
+    if diagnosis.refusal is not None:
+        protocol = "UDP" if diagnosis.cause == Cause.UDP_REFUSED else "TCP"
+        return _for_refusal(diagnosis.refusal, f"{protocol} port {diagnosis.refusal.port}", vips)
+    if is_udp and diagnosis.cause == Cause.TCP_REFUSED:
         return (
             "The service is UDP, but its check connects with TCP. If the server has no such TCP "
             "port, use UDP_CHECK or DNS_CHECK."
         )
-    return next((advice for pattern, advice in _USUAL if re.search(pattern, failure)), "")
+    return _USUAL.get(diagnosis.cause, "")
+
+
+def _for_refusal(refusal: Refusal, port: str, vips: Collection[str]) -> str:
+    asked, listeners = ip_address(refusal.address), [*map(ip_address, refusal.listeners)]
+    if not listeners:
+        return f"No program listens on {port}: start the service, or correct `connect_port`."
+    everywhere = [found.version for found in listeners if found.is_unspecified]
+    if asked in listeners or asked.version in everywhere:
+        return (
+            f"A program listens on {port} at {asked}: it has just started, or a firewall rejects."
+        )
+    if everywhere:
+        others = [str(found) for found in listeners if found.version == asked.version]
+        return (
+            f"{port} listens only on {in_words([f'IPv{everywhere[0]}', *others])}: write "
+            f"`connect_ip {_LOOPBACK[everywhere[0]]}`, or let the program listen on {asked} too."
+        )
+    where = in_words(refusal.listeners)
+    # A link-local address would need a zone, which connect_ip does not take.
+    usable = [found for found in listeners if str(found) not in vips and not found.is_link_local]
+    if usable:
+        best = max(usable, key=lambda found: found.is_loopback)
+        each = "" if best.is_loopback else " on this director"
+        return (
+            f"{port} listens only on {where}: write `connect_ip {best}`{each}, or let the program "
+            f"listen on {asked} too."
+        )
+    if all(found in vips for found in refusal.listeners):
+        return (
+            f"{port} listens only on the VIP {where}: let the program listen on {asked} too. With "
+            "the VIP as `connect_ip`, each director would get the master's result."
+        )
+    return f"{port} listens only on {where}: let the program listen on {asked} too."

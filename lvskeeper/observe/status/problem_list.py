@@ -135,9 +135,11 @@ def _with_causes(problems: list[ProblemEntry]) -> Iterator[ProblemEntry]:
 def _problems(snapshot: Snapshot) -> Iterator[ProblemEntry]:
     yield from _of_processes(snapshot)
     yield from map(_of_addresses, misplaced_addresses(snapshot))
-    for instance in snapshot.router.instances if snapshot.router else ():
+    instances = snapshot.router.instances if snapshot.router else ()
+    vips = {address for instance in instances for address in instance.addresses}
+    for instance in instances:
         yield from _of_resources(instance)
-        yield from _of_instance(instance)
+        yield from _of_instance(instance, vips)
         if instance.lacks:
             text = (
                 f"instance {instance.name} lacks {in_words(instance.lacks)}, which its master has"
@@ -217,7 +219,7 @@ def _of_addresses(found: Misplaced) -> ProblemEntry:
     return ProblemEntry(kind, found.names[0], found.text, affects=found.names)
 
 
-def _of_instance(instance: InstanceView) -> Iterator[ProblemEntry]:
+def _of_instance(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]:
     name, who = instance.name, f"instance {instance.name}"
     if instance.contention:
         text = f"{who} has two masters"
@@ -232,7 +234,10 @@ def _of_instance(instance: InstanceView) -> Iterator[ProblemEntry]:
         for track in instance.tracks
         if track.failure and not track.weight
     ]
-    advice = next(filter(None, (check_advice(track.failure) for track in instance.tracks)), "")
+    steps = {track.name: check_advice(track.diagnosis, vips=vips) for track in instance.tracks}
+    advice = next(
+        filter(None, (steps[track.name] for track in instance.tracks if not track.weight)), ""
+    )
     impairments = "; ".join([*instance.impairments, *runs]) if instance.impairments else ""
     if instance.faults:
         text = f"{who} is in FAULT"
@@ -263,7 +268,9 @@ def _of_instance(instance: InstanceView) -> Iterator[ProblemEntry]:
                 name,
                 f"{text} {instance.priority}",
                 _last_run(track),
-                remedy=_why_it_stays(instance) if instance.held else "",
+                remedy=_why_it_stays(instance, steps[track.name])
+                if instance.held
+                else steps[track.name],
             )
 
 
@@ -282,15 +289,15 @@ def _last_run(track: TrackView) -> str:
     return f"{track.failure}: {line}" if line else track.failure
 
 
-def _why_it_stays(master: InstanceView) -> str:
+def _why_it_stays(master: InstanceView, advice: str) -> str:
     needs = f"a priority above {master.priority} and no nopreempt"
     if not master.preempt:
         needs += ", which this director has"
     if master.group:
         needs += ", and only if it wins in each member of the sync group"
     return (
-        f"Repair what it tests. A peer takes over only with {needs}; `weight impaired` always "
-        "moves the addresses to a healthy peer."
+        f"{advice or 'Repair what it tests.'} A peer takes over only with {needs}; "
+        "`weight impaired` always moves the addresses to a healthy peer."
     )
 
 
@@ -312,7 +319,9 @@ def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
             kind, text = Kind.RESOURCE_GAVE_WAY, f"{who} has failed to start here"
         else:
             continue
-        yield ProblemEntry(kind, instance.name, text, resource.failure, lasted)
+        # A resource runs only on the master, so its check may ask the VIP.
+        advice = check_advice(resource.diagnosis)
+        yield ProblemEntry(kind, instance.name, text, resource.failure, lasted, advice)
 
 
 def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
@@ -471,7 +480,8 @@ def _of_servers(virtuals: list[VirtualView]) -> Iterator[ProblemEntry]:
         else:
             remedy = next((check.remedy for check in server.failing if check.remedy), "")
             is_udp = all(service.startswith("udp ") for service in virtual.services)
-            remedy = remedy or check_advice(_why(server), is_udp=is_udp)
+            steps = (check_advice(check.diagnosis, is_udp=is_udp) for check in server.failing)
+            remedy = remedy or next(filter(None, steps), "")
             text = f"{name} is down in {where}"
             yield ProblemEntry(
                 Kind.SERVER_DOWN, name, text, _why(server), server.for_seconds, remedy

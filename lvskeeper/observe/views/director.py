@@ -11,6 +11,7 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
+from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.observe.views.access import AccessView
 
 STALE_TIMEOUT: Final = 5.0
@@ -154,6 +155,8 @@ class CheckView(Struct, frozen=True, gc=False):
     """Why the last probe failed."""
     output: str = ""
     """The last line of a MISC_CHECK's output, with which :attr:`reason` ends."""
+    diagnosis: Diagnosis | None = None
+    """What is known about the failure of the last probe."""
 
 
 @final

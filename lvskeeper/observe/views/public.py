@@ -27,7 +27,9 @@ SHOWN: Final = {
     "ServerView": "name up serving weight configured effective forward for_seconds checks "
     "override traffic upper refused silent starting backup reset_after refused_client redispatch",
     "CheckView": "name state up for_seconds ok detail age took due failed attempts every cause "
-    "remedy said phase reason",
+    "remedy said phase reason diagnosis",
+    "Diagnosis": "cause refusal",
+    "Refusal": "address port listeners",
     "OverrideView": "kind state weight age expires_in deadline_in connections templates note by "
     "reason drained_age",
     "TrafficView": "active inactive connections packets_in packets_out bytes_in bytes_out "
@@ -51,9 +53,9 @@ SHOWN: Final = {
     "tracks peers counters devices networks accepts impairments fast ended_sessions moving "
     "interfaces excluded dummy_devices up_seconds restrained handover lacks_adverts link_notes "
     "order_notes lowered_by fault_kinds claims resources changed_rules configured_source lacks",
-    "ResourceView": "name state for_seconds failures failure waits_for_peer gave_way",
+    "ResourceView": "name state for_seconds failures failure waits_for_peer gave_way diagnosis",
     "TermView": "name value",
-    "TrackView": "name well weight reverse value decision failure impairs",
+    "TrackView": "name well weight reverse value decision failure impairs diagnosis",
     "PeerView": "address priority adverts age",
     "CountersView": "sent received zero_sent zero_received became_master released_master late "
     "lost rejected",

@@ -4,6 +4,7 @@ from typing import final
 
 from msgspec import Struct
 
+from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.observe.views.director import HandoverView, ProblemView
 
 
@@ -46,6 +47,8 @@ class TrackView(Struct, frozen=True):
     """The end of the output of that run."""
     impairs: bool = False
     """Whether its failure impairs the instance, instead of putting it into FAULT."""
+    diagnosis: Diagnosis | None = None
+    """What is known about the failure of a ``vrrp_check``."""
 
 
 @final
@@ -66,6 +69,8 @@ class ResourceView(Struct, frozen=True):
     """Whether its start has failed so often that other directors are preferred."""
     is_overdue: bool = False
     """Whether it has been starting for longer than its interval, and its checks fail."""
+    diagnosis: Diagnosis | None = None
+    """What is known about the failure of its ``vrrp_check``."""
 
 
 @final

@@ -42,8 +42,7 @@ class Trackers(Component):
         await self._tracking.replace(spec.scripts, spec.files, spec.processes)
         await self._checks.replace(spec.checks)
         checks = filter(None, (*spec.checks, *(found.vrrp_check for found in spec.resources)))
-        for name in self._client.unrun.keys() - {check.name for check in checks}:
-            del self._client.unrun[name]
+        self._client.keep_only({check.name for check in checks})
 
     @override
     def statuses(self) -> Mapping[TrackId, Status]:
@@ -61,6 +60,8 @@ class Trackers(Component):
             return replace(view, failure=failure)
         if (end := self._tracking.failure(track) or self._checks.failure(track)) is None:
             return view
+        if track.kind is TrackKind.CHECK:
+            view = replace(view, diagnosis=self._client.diagnoses.get(track.name))
         return replace(view, failure=str(end), output=end.output[-MAX_OUTPUT:])
 
     @override
