@@ -1,8 +1,11 @@
 """Events of the trackers, beside changes of a status. The role turns them into log events."""
 
-from typing import TypeAlias, final
+from typing import Final, TypeAlias, final
 
 from msgspec import Struct
+
+MAX_FAILURE_NEWS: Final = 5
+"""Events about one lasting failure of a script, the first included."""
 
 
 @final
@@ -67,6 +70,37 @@ class ScriptUnstarted(Struct, frozen=True):
 
     name: str
     reason: str
+
+
+RunNews: TypeAlias = ScriptEndChanged | ScriptSkipped | ScriptUnstarted
+"""News about a run that changes no status."""
+
+
+@final
+class FailureNews:
+    """Lets each variant of a lasting failure pass once, so that the fail-over stays in the log."""
+
+    def __init__(self) -> None:
+        self._reported: Final[set[str]] = set()
+
+    def restart(self, end: ScriptEnd) -> None:
+        """Note that the script's status has changed, with the result *end*."""
+        self._reported.clear()
+        self._reported.add(end.error or str(end))
+
+    def admit(self, news: RunNews) -> bool:
+        """Return whether to report *news* of a script that does not count as well."""
+        match news:
+            case ScriptEndChanged():
+                variant = str(news.end)
+            case ScriptUnstarted():
+                variant = news.reason
+            case _:
+                variant = "skipped"
+        if variant in self._reported or len(self._reported) >= MAX_FAILURE_NEWS:
+            return False
+        self._reported.add(variant)
+        return True
 
 
 @final

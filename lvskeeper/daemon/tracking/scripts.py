@@ -21,6 +21,8 @@ from lvskeeper.daemon.scripts.host_client import FIRST_RESTART_DELAY, Answer, Lo
 from lvskeeper.daemon.specs.router import TrackedCheck, TrackedScript
 from lvskeeper.daemon.tracking.check_client import CheckClient
 from lvskeeper.daemon.tracking.events import (
+    FailureNews,
+    RunNews,
     ScriptEnd,
     ScriptEndChanged,
     ScriptHostLost,
@@ -63,6 +65,7 @@ class _Track(Struct):
     reason: str = ""
     """The reported reason why it could not be started."""
     reported: Status = field(default_factory=lambda: Status(None))
+    failure_news: FailureNews = field(default_factory=FailureNews)
 
 
 @final
@@ -199,7 +202,7 @@ class TrackedScripts:
                 if not track.skipped:
                     track.skipped = True
                     news = ScriptSkipped(track.spec.name, now - track.began, started=track.started)
-                    self._on_news(news)
+                    self._report_run(track, news)
             case ScriptAction.TERMINATE:
                 self._host.signal(track.run, signal.SIGTERM)
                 track.late = True
@@ -279,13 +282,18 @@ class TrackedScripts:
         if end.error != track.reason:
             track.reason = end.error
             if end.error:
-                self._on_news(ScriptUnstarted(name, end.error))
+                self._report_run(track, ScriptUnstarted(name, end.error))
         if status != track.reported:
             track.reported = status
+            track.failure_news.restart(end)
             self._on_news(ScriptTurned(name, bool(status.well), end))
             self._on_status(track.id, status)
         elif last is not None and str(last) != str(end) and not end.error:
-            self._on_news(ScriptEndChanged(name, last, end))
+            self._report_run(track, ScriptEndChanged(name, last, end))
+
+    def _report_run(self, track: _Track, news: RunNews) -> None:
+        if track.reported.well or track.failure_news.admit(news):
+            self._on_news(news)
 
     def _stop(self, track: _Track) -> None:
         self._disarm(track)

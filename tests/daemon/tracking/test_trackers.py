@@ -148,6 +148,25 @@ async def test_rise_and_fall_count_results_in_a_row(world: World, tmp_path: Path
     ]
 
 
+@pytest.mark.parametrize(("variants", "reports"), [(2, 1), (100, 4)])
+async def test_a_lasting_failure_reports_few_of_its_variants(
+    world: World, tmp_path: Path, variants: int, reports: int
+) -> None:
+    log, well = tmp_path / "log", tmp_path / "well"
+    command = (
+        f"[ -e {well} ] && exit 0; echo x >> {log}; exit $(($(wc -l < {log}) % {variants} + 1))"
+    )
+    await world.trackers.replace([sh(command, ScriptSpec(interval=0.05, timeout=5))], [], [])
+    for rounds in (1, 2):
+        await world.until(lambda: world.script() == FAILED)
+        goal = len(lines(log)) + 8
+        await world.until(lambda goal=goal: len(lines(log)) >= goal)
+        well.touch()
+        await world.until(lambda: world.script() == HEALTHY)
+        assert len(world.of(ScriptEndChanged)) == rounds * reports
+        well.unlink()
+
+
 async def test_init_fail_has_no_result_until_it_has_risen(world: World) -> None:
     await world.trackers.replace(
         [sh("exit 0", ScriptSpec(interval=0.1, timeout=5, rise=2, init_fail=True))], [], []
