@@ -187,6 +187,12 @@ class Overrides:
 
     def follow(self, spec: DirectorSpec, now: float) -> None:
         """Match the orders against *spec*, which now applies; :meth:`save` stores the result."""
+        self._drain_ends = {
+            (virtual, server): end
+            for (virtual, server), end in self._drain_ends.items()
+            if Subject(virtual, server) in self.book.entries
+            or Subject(virtual) in self.book.entries
+        }
         if not self.book.entries:
             return
         known = {

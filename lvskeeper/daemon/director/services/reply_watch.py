@@ -66,6 +66,8 @@ class ReplyWatch:
         self._known = {key: counters for key, counters in self._known.items() if key in self._names}
         for place in [place for place in self._detector.suspects if place[0] not in self._names]:
             self._detector.forget(place)
+        names = set(self._names.values())
+        self._replied = {name: at for name, at in self._replied.items() if name in names}
         self._due = {key: due for key, due in self._due.items() if key in self._names}
         self._silent = {
             place: found for place, found in self._silent.items() if place[0] in self._names

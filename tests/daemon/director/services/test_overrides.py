@@ -263,6 +263,18 @@ async def test_a_server_that_leaves_the_file_for_a_while_comes_back_drained(here
     assert weights(here)[8091] == 0
 
 
+async def test_a_reload_forgets_the_ends_of_drains_without_an_order(
+    here: Site, kernel: FakeIpvs
+) -> None:
+    for port in (8091, 8092):
+        await order(here, "drain", port)
+        kernel.active[DestKey(LOCAL, port)] = kernel.idle = 0
+    await here.until(lambda: len(here.named("drain_ended")) == 2)
+    await order(here, "undrain", 8091)
+    await here.applied(FILE)
+    assert [*here.director._reconciler.overrides._drain_ends] == [(VS, DestKey(LOCAL, 8092))]
+
+
 async def test_a_disabled_virtual_server_drains_all_and_lets_the_sorry_server_serve(
     kernel: FakeIpvs, tmp_path: Path
 ) -> None:

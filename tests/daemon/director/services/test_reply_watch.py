@@ -151,3 +151,15 @@ async def test_a_slow_reading_does_not_hide_silence(monkeypatch: pytest.MonkeyPa
         found = await site.look()
         assert site.now - began < 10
     assert "real_server_silent" in found
+
+
+@pytest.mark.asyncio
+async def test_nothing_stays_of_a_removed_service(monkeypatch: pytest.MonkeyPatch) -> None:
+    site = Site(monkeypatch)
+    site.watch.follow(DirectorSpec(virtual_servers=(site.virtual,)))
+    for _ in range(2):
+        site.count(ONE, 1, 5, 5, 500, 5000)
+        await site.look()
+    assert site.watch._replied
+    site.watch.follow(DirectorSpec())
+    assert not any(kept for kept in vars(site.watch).values() if isinstance(kept, dict))
