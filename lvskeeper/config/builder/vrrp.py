@@ -83,13 +83,14 @@ class VrrpBuilder:
         head = self.builder.head(directive, BLOCKS[ROOT][keyword.name])
         if head is None:
             return None
-        for other in self.origin.of(keyword.key):
+        names = self.origin.names.setdefault(keyword.key, set())
+        for other in self.origin.of(keyword.key) if directive.words[1] in names else ():
             if other.words[1] == directive.words[1]:
                 message = f"the {keyword.name} '{directive.words[1]}' is defined twice"
                 hint = f"Rename one of them; the first one is at {other.span(1)}."
                 self.builder.error(Code.SAME_NAME, directive, 1, message, hint)
                 return None
-        self.origin.names.setdefault(keyword.key, set()).add(directive.words[1])
+        names.add(directive.words[1])
         return head
 
     def block(self, directive: Directive, name: str) -> dict[str, object]:

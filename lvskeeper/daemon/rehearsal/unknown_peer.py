@@ -2,11 +2,10 @@
 
 from bisect import bisect_left
 from collections.abc import Iterator
-from functools import cache
 
 from lvskeeper.config.model.config import Config
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER
-from lvskeeper.core.vrrp.tracking.priority import Track, evaluate, in_group
+from lvskeeper.core.vrrp.tracking.priority import PrioritySum, Term, Track, evaluate, in_group
 from lvskeeper.daemon.rehearsal.node import Member, Node, members_of, status_of, takes_any_number
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.units import format_address
@@ -28,13 +27,16 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
     tracks = spec.tracks
     if group:
         tracks = in_group(tracks, group.spec.tracks, weights=group.spec.tracking_weight)
+    of_group = frozenset(group.spec.tracks if group else ())
+    total = sum(_term(track, failed=False) for track in tracks)
     for track in tracks:
-        fitting = _fitting(spec.priority, tracks, track)
+        lowered = total - _term(track, failed=False) + _term(track, failed=True)
+        fitting = _fitting(spec.priority, Term(track.id, total), Term(track.id, lowered))
         if fitting is None or takes_any_number(track):
             continue
         span = f"{fitting[0]} to {fitting[-1]}" if len(fitting) > 1 else str(spec.priority)
         demand = f"only if the peer has the same weights, priority {span} and no nopreempt"
-        if group and track not in group.spec.tracks:
+        if group and track not in of_group:
             demand += ", and if all members of the sync group track it"
         if not spec.preempts:
             demand += ". With nopreempt, its failure on the peer cannot move them here. Use "
@@ -42,22 +44,26 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
         yield str(track.id), demand
 
 
-@cache
-def _fitting(own: int, tracks: tuple[Track, ...], failing: Track) -> range | None:
-    """Return the peer's priorities with which *failing* moves addresses in both directions.
+def _term(track: Track, *, failed: bool) -> int:
+    """Return what *track* adds to a priority; 0 for a fault, which always moves the addresses."""
+    result = evaluate(LOWEST, (track,), {track.id: status_of(track, failed=failed)})
+    return sum(term.value for term in result.priority.terms)
 
-    Return ``None`` if the failure changes nothing, or is a fault, which always moves them.
+
+def _fitting(own: int, well: Term, failed: Term) -> range | None:
+    """Return the peer's priorities with which a failure moves addresses in both directions.
+
+    *well* and *failed* are the sums of all terms without and with that failure. Return ``None`` if
+    it does not change the priority.
     """
-    well = {track.id: status_of(track, failed=False) for track in tracks}
-    failed = well | {failing.id: status_of(failing, failed=True)}
 
     def healthy(priority: int) -> int:
-        return evaluate(priority, tracks, well).priority.total
+        return PrioritySum(priority, (well,)).total
 
     def lowered(priority: int) -> int:
-        return evaluate(priority, tracks, failed).priority.total
+        return PrioritySum(priority, (failed,)).total
 
-    if evaluate(own, tracks, failed).faults or lowered(own) == healthy(own):
+    if lowered(own) == healthy(own):
         return None
     possible = range(LOWEST, OWNER)
     first = bisect_left(possible, lowered(own) + 1, key=healthy)

@@ -2,6 +2,7 @@
 
 import json
 import re
+import sys
 from pathlib import Path
 
 import pytest
@@ -453,6 +454,30 @@ def test_the_note_agrees_with_a_rehearsal(priority, distance, weight):
         first, *last = map(int, re.findall(r"\d+", note.partition("priority")[2]))
         fits = first <= peer <= [first, *last][-1]
         assert fits == (not Rehearsal([own, node("b", peer, weight)]).findings)
+
+
+def test_the_work_of_check_grows_linearly_with_the_tracked_checks():
+    def lines_run(size):
+        names = [f"c{number}" for number in range(size)]
+        probe = block("TCP_CHECK", "connect_port 80")
+        text = "".join(block(f"vrrp_check {name}", "fall 2", probe) for name in names)
+        text += instance(block("track_check", *names))
+        total, before = 0, sys.gettrace()
+
+        def trace(*_):
+            nonlocal total
+            total += 1
+            return trace
+
+        sys.settrace(trace)
+        try:
+            peer_notes(load("a", MemoryFiles({"a": text})).config)
+        finally:
+            sys.settrace(before)
+        return total
+
+    lines_run(1)  # imports and caches
+    assert lines_run(800) < 8.5 * lines_run(100)
 
 
 def test_plan_names_the_failures_that_become_worse():
