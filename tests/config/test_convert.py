@@ -288,6 +288,13 @@ def test_what_keepalived_conf_cannot_hold_is_reported_with_its_place(value: str,
     assert str(caught.value).startswith("a.yaml:2:14: error: cannot be written")
 
 
+def test_line_breaks_in_a_text_to_send_become_escapes() -> None:
+    probe = 'TCP_CHECK: {connect_port: 1, send: "PING\\r\\n", expect: "\\"ok\\"\\n"}'
+    files = MemoryFiles({"a.yaml": f"vrrp_checks:\n  - name: c\n    {probe}\n"})
+    there, _ = there_and_back("a.yaml", files)
+    assert r"send PING\r\n" in there
+
+
 STANDARD = re.compile(r"\$\{?_[A-Z]")
 WORDS = st.text(
     st.characters(codec="utf-8", exclude_characters='"\0\r\n', exclude_categories=["Cs"]),

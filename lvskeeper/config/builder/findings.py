@@ -5,7 +5,14 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.config.builder.habits import DASHES, IGNORED, QUOTES, of_keyword, of_value
+from lvskeeper.config.builder.habits import (
+    DASHES,
+    HAPROXY_MATCHES,
+    IGNORED,
+    QUOTES,
+    of_keyword,
+    of_value,
+)
 from lvskeeper.config.builder.salvage import is_needed, keeps_part, salvage
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, LimitError, error, note, warning
@@ -26,6 +33,7 @@ _WATCHING: Final = frozenset({
     "bfd_instance", "neighbor_ip", "path", "regex", "vrrp_resource",
 })  # fmt: skip
 """Keywords without which a check, a tracker or a notification is lost, or works differently."""
+_MAY_HAVE_SPACES: Final = frozenset({"TEXT", "PATTERN"})
 MAX_ERRORS: Final = 1000
 """Highest number of errors of one configuration, because suggestions take time to compute."""
 
@@ -252,7 +260,11 @@ class FindingCollector:
         hint = of_value(directive.words[1]) or f"Write `{form}`."
         if directive.words[keyword.max_words] in BLOCKS[block]:
             hint = "Write each keyword on its own line."
-        elif any(word.startswith("'") for word in directive.words):
+        elif keyword.name == "expect" and directive.words[1] in HAPROXY_MATCHES:
+            hint = HAPROXY_MATCHES[directive.words[1]]
+        elif keyword.args in _MAY_HAVE_SPACES or any(
+            word.startswith("'") for word in directive.words
+        ):
             hint = 'Put a value with spaces in double quotes: "a b".'
         message = f"'{words}' is ignored"
         self.warn(Code.EXTRA, directive, keyword.max_words, message, hint)

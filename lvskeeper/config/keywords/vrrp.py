@@ -55,8 +55,9 @@ ROOT_BLOCKS: Final = (
     define.block(
         "vrrp_check",
         "NAME",
-        "Probes of a service on this machine to track; all must pass. See "
-        "docs/guides/vip-checks.md.",
+        "Probes of a service on this machine to track; all must pass. Without `connect_ip` they "
+        "ask 127.0.0.1; if that refuses and all VIPs of the check are IPv6, then ::1. `timeout` "
+        "limits their own timeouts. See docs/guides/vip-checks.md.",
         read=readers.name,
         min_words=2,
         max_words=2,

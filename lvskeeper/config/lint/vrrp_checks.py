@@ -7,16 +7,21 @@ from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, note, warning
 from lvskeeper.config.lint.context import is_loopback, known_names, place
-from lvskeeper.config.model.checks import Connected, PingCheck
-from lvskeeper.config.model.vrrp_checks import KINDS, NEED_PORTS, address_of
+from lvskeeper.config.model.checks import Connected, Http, PingCheck, SmtpCheck
+from lvskeeper.config.model.vrrp import VrrpCheck
+from lvskeeper.config.model.vrrp_checks import (
+    KINDS,
+    NEED_PORTS,
+    OF_REAL_SERVERS,
+    USUAL_PORTS,
+    address_of,
+    share_of_timeout,
+)
 from lvskeeper.config.model.vrrp_config import VrrpConfig
-from lvskeeper.config.model.vrrp_resolve import weight_of
+from lvskeeper.config.model.vrrp_resolve import used_names, weight_of
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.units import Address, format_address
 
-_OF_REAL_SERVERS: Final = frozenset({
-    "retry", "nb_get_retry", "delay_before_retry", "delay_loop", "warmup", "alpha", "flap_damping",
-})  # fmt: skip
 _PROBES: Final = {
     "curl": "HTTP_GET or SSL_GET",
     "nc": "TCP_CHECK",
@@ -40,11 +45,16 @@ def lint_vrrp_checks(
                 yield warning(
                     Code.WEIGHT, place(at, "nopreempt"), message, "Use `weight impaired`."
                 )
+    of_resources = {resource.check for resource in vrrp.resources} - used_names(vrrp, "track_check")
     for check, at in zip(vrrp.checks, origin.of("checks"), strict=True):
+        if check.name in of_resources:
+            yield from _unused_by_resources(check, at)
         blocks = (child for child in at.children or () if child.words[0] in KINDS)
         for probe, block in () if at in invalid else zip(check.checks, blocks, strict=True):
             assert isinstance(probe, Connected)
             yield from _of_probe(probe, block, moved.get(check.name, ()))
+            yield from _ignored(probe, block)
+            yield from _cut(check, probe, block)
     yield from _of_resources(vrrp, origin, moved)
     for script, at in zip(vrrp.scripts, origin.of("scripts"), strict=True):
         if kind := _PROBES.get(script.script.argv[0].rpartition("/")[2]):
@@ -72,10 +82,59 @@ def _of_probe(probe: Connected, at: Directive, vips: Collection[Address]) -> Ite
     elif isinstance(probe, PingCheck) and is_loopback(address):
         message, hint = "a ping of this machine never fails", "Add connect_ip, such as the gateway."
         yield warning(Code.WRONG_TEST, at.span(0), message, hint)
+
+
+def _ignored(probe: Connected, at: Directive) -> Iterator[Diagnostic]:
+    """Find the lines of a probe, and of its hosts and URLs, that have no effect."""
+    for outer in at.children or ():
+        for line in outer.children or (outer,):
+            name = line.words[0]
+            if name in OF_REAL_SERVERS:
+                message = f"{name} has no effect in a vrrp_check"
+                yield warning(Code.NO_EFFECT, line.span(0), message, OF_REAL_SERVERS[name])
+            elif name == "tls_compliant" and at.words[0] == "HTTP_GET":
+                message, hint = f"{name} has no effect in HTTP_GET", "Remove it, or use SSL_GET."
+                yield warning(Code.NO_EFFECT, line.span(0), message, hint)
+    if isinstance(probe, SmtpCheck) and probe.hosts and probe.proxy_protocol:
+        usual = USUAL_PORTS[probe.kind]
+        if any(host.connect_port not in {None, usual} for host in probe.endpoints):
+            message = (
+                f"beside a host block, proxy_protocol has no effect on ports other than {usual}"
+            )
+            hint = "Write one SMTP_CHECK for each port, without host."
+            yield warning(Code.NO_EFFECT, place(at, "proxy_protocol", word=0), message, hint)
+
+
+def _cut(check: VrrpCheck, probe: Connected, at: Directive) -> Iterator[Diagnostic]:
+    """Find the timeouts of a probe that are longer than *check* lets it wait."""
+    written = [("connect_timeout", probe.connect_timeout, at)]
+    if isinstance(probe, Http | SmtpCheck):
+        written.append(("check_timeout", probe.check_timeout, at))
+    if isinstance(probe, SmtpCheck):
+        blocks = (child for child in at.children or () if child.words[0] == "host")
+        for host, block in zip(probe.hosts, blocks, strict=True):
+            written.append(("connect_timeout", host.connect_timeout, block))
+    share = share_of_timeout(probe)
+    limit = share * (check.timeout or check.interval)
+    source = f"the {'timeout' if check.timeout else 'interval'} of the vrrp_check"
+    if share < 1:
+        source = f"half {source}, as a ping follows"
+    for name, seconds, block in written:
+        if seconds and seconds > limit:
+            message = f"{name} {seconds:g} is cut to {limit:g} s, which is {source}"
+            hint = f"Write `timeout {seconds / share:g}` in the vrrp_check, or remove this line."
+            yield warning(Code.NO_EFFECT, place(block, name), message, hint)
+
+
+def _unused_by_resources(check: VrrpCheck, at: Directive) -> Iterator[Diagnostic]:
+    """Find the lines of a check that count only if it is tracked."""
+    unused = dict.fromkeys(("rise", "weight", "init_fail"), "Remove it.")
+    if check.timeout and check.fall == 1:  # otherwise it is the timeout, or the pause of retries
+        unused["interval"] = "Write it in the vrrp_resource."
     for line in at.children or ():
-        if line.words[0] in _OF_REAL_SERVERS:
-            message = f"{line.words[0]} has no effect in a vrrp_check"
-            yield warning(Code.NO_EFFECT, line.span(0), message, "Use its interval, rise and fall.")
+        if hint := unused.get(line.words[0]):
+            message = f"{line.words[0]} has no effect in the check of a resource"
+            yield warning(Code.NO_EFFECT, line.span(0), message, hint)
 
 
 def _of_resources(

@@ -92,7 +92,8 @@ form for most of them; a comment at the top says so. So `--to keepalived` shows 
 keepalived.conf expands to. If a keyword is given twice, only the effective one is written. Lines
 that `--compat keepalived` leaves out become comments, and so do ignored blocks without a YAML form.
 Key files are relative to the folder of the new file. keepalived.conf cannot contain a value with a
-double quote or a line break; `convert` refuses such a YAML value and names its place.
+double quote or a line break. `convert` writes escapes for them in `send`, `expect` and `regex`; it
+refuses any other such YAML value and names its place.
 
 ## Keywords
 

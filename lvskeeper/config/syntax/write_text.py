@@ -13,6 +13,7 @@ from lvskeeper.config.syntax.commands import write_command
 from lvskeeper.config.syntax.comments import Remarks, lines_of
 from lvskeeper.config.syntax.definitions import MAX_LINE
 from lvskeeper.config.syntax.directive import Directive
+from lvskeeper.config.values.command_line import escape_breaks
 from lvskeeper.config.values.value_error import BadValueError
 
 INDENT: Final = "    "
@@ -23,6 +24,7 @@ _FIRST: Final = frozenset("@~$")
 _STANDARD: Final = re.compile(rf"\$\{{?(?:{'|'.join(MAX_WORDS)})\b")
 _QUOTING: Final = re.compile(r"""["'\\]""")
 _BREAKS: Final = re.compile(r"[\n\r\0]")
+_WITH_ESCAPES: Final = frozenset({"send", "expect", "regex"})
 
 
 @final
@@ -94,9 +96,10 @@ def _word(directive: Directive, index: int) -> str:
     if index == 1 and directive.words[0] in COMMANDS and _QUOTING.search(word):
         with suppress(BadValueError):  # an invalid command is written as any other word
             return write_command(word)
+    if index == 1 and directive.words[0] in _WITH_ESCAPES:
+        word = escape_breaks(word)
     if '"' in word:
-        hint = "In a regex, write \\042 for a double quote."
-        raise _refused(directive, index, "a value cannot contain a double quote", hint)
+        raise _refused(directive, index, "a value cannot contain a double quote")
     if _BREAKS.search(word):
         raise _refused(directive, index, "a value cannot have several lines")
     if _PLAIN.fullmatch(word) and not (index == 0 and word[0] in _FIRST):
@@ -104,9 +107,9 @@ def _word(directive: Directive, index: int) -> str:
     return f'"{word}"'
 
 
-def _refused(directive: Directive, index: int, message: str, hint: str = "") -> WriteError:
+def _refused(directive: Directive, index: int, message: str) -> WriteError:
     said = f"cannot be written as keepalived.conf: {message}"
-    return WriteError(error(Code.YAML_SHAPE, directive.span(index), said, hint))
+    return WriteError(error(Code.YAML_SHAPE, directive.span(index), said))
 
 
 def _clean(text: str) -> str:

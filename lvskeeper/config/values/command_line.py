@@ -24,6 +24,8 @@ _KEEPALIVED_PIECE: Final = pattern(
     r"|(?P<quote>[\"'])|(?P<blank>\s+)|(?P<brace>[{}])|(?P<plain>[^\\\"'\s{}]+|\\)",
     re.DOTALL,
 )
+_BREAK_ESCAPES: Final = {"\n": r"\n", "\r": r"\r", "\0": r"\000", '"': r"\042"}
+_BREAK_TABLE: Final = str.maketrans(_BREAK_ESCAPES)
 _PLAIN_WORD: Final = pattern(r"[\w@%+=:,./-]+")
 
 
@@ -121,6 +123,14 @@ def unquoted(command_line: str) -> list[str]:
 def unescape(text: str) -> str:
     r"""Return *text* with the escapes of :func:`split_command` replaced; quotes stay."""
     return "".join(map(_literal, _PIECE.finditer(text)))
+
+
+def escape_breaks(text: str) -> str:
+    """Return *text* with escapes of :func:`unescape` for line breaks, NUL and double quotes."""
+    return "".join(
+        _BREAK_ESCAPES.get(match[0].removeprefix("\\")) or match[0].translate(_BREAK_TABLE)
+        for match in _PIECE.finditer(text)
+    )
 
 
 def unescape_bytes(text: str) -> bytes:

@@ -84,7 +84,9 @@ def to_address(word: str, index: int) -> Address:
         pass
     if "%" in word:
         hint = "Remove the zone (%...), which is not supported."
-    elif "/" in word:
+    elif re.match(r"/\D|unix[:@]", word):
+        hint = "Write an IP address. To check a Unix socket, use vrrp_script or MISC_CHECK."
+    elif "/" in word and "://" not in word:
         hint = "Remove the prefix length."
     elif re.fullmatch(r"[0-9.]+", word) and any(
         len(part) > 1 and part.startswith("0") for part in word.split(".")

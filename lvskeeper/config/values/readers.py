@@ -468,6 +468,9 @@ def status_codes(words: Sequence[str]) -> tuple[tuple[int, int], ...]:
         if re.fullmatch(r"[1-9](xx|XX)", word):
             hint = f"Write {word[0]}00-{word[0]}99."
             raise BadValueError(index, f"'{word}' is not a status code", hint)
+        if "," in word:
+            hint = f"Separate the codes with spaces: {' '.join(word.replace(',', ' ').split())}"
+            raise BadValueError(index, f"'{word}' is not a status code", hint)
         low, dash, high = word.partition("-")
         first = to_int(low, index, 100, 999, "a status code")
         last = to_int(high, index, 100, 999, "a status code") if dash else first
