@@ -19,7 +19,7 @@ _USUAL: Final[dict[str, str]] = {
     "`certificate` and a `key`.",
     Cause.NOT_HTTP: "This port does not answer plain HTTP: use SSL_GET for HTTPS, or else "
     "TCP_CHECK.",
-    Cause.REQUEST_DROPPED: "If this port speaks TLS, use SSL_GET. Otherwise, read the server's log.",
+    Cause.REQUEST_DROPPED: "If this port speaks TLS, use SSL_GET; if not, read the server's log.",
     Cause.BAD_PLAIN_REQUEST: "If this port speaks TLS, use SSL_GET. Otherwise, compare the `path` "
     "with the server's, and add `virtualhost` if its site has a name.",
     Cause.REDIRECT: "Checks follow no redirect: ask for the final `path`, or accept this "
@@ -59,33 +59,31 @@ def check_advice(
 
 
 def _for_refusal(refusal: Refusal, port: str, vips: Collection[str]) -> str:
-    asked, listeners = ip_address(refusal.address), [*map(ip_address, refusal.listeners)]
+    probed, listeners = ip_address(refusal.address), [*map(ip_address, refusal.listeners)]
     if not listeners:
         return f"No program listens on {port}: start the service, or correct `connect_port`."
     everywhere = [found.version for found in listeners if found.is_unspecified]
-    if asked in listeners or asked.version in everywhere:
-        return (
-            f"A program listens on {port} at {asked}: it has just started, or a firewall rejects."
-        )
+    if probed in listeners or probed.version in everywhere:
+        return f"{port} listens on {probed}: either that is new, or a firewall rejects the probe."
     if everywhere:
-        others = [str(found) for found in listeners if found.version == asked.version]
+        others = [str(found) for found in listeners if found.version == probed.version]
         return (
             f"{port} listens only on {in_words([f'IPv{everywhere[0]}', *others])}: write "
-            f"`connect_ip {_LOOPBACK[everywhere[0]]}`, or let the program listen on {asked} too."
+            f"`connect_ip {_LOOPBACK[everywhere[0]]}`, or let the program listen on {probed} too."
         )
     where = in_words(refusal.listeners)
     # A link-local address would need a zone, which connect_ip does not take.
     usable = [found for found in listeners if str(found) not in vips and not found.is_link_local]
     if usable:
         best = max(usable, key=lambda found: found.is_loopback)
-        each = "" if best.is_loopback else " on this director"
+        scope = "" if best.is_loopback else " on this director"
         return (
-            f"{port} listens only on {where}: write `connect_ip {best}`{each}, or let the program "
-            f"listen on {asked} too."
+            f"{port} listens only on {where}: write `connect_ip {best}`{scope}, or let the program "
+            f"listen on {probed} too."
         )
     if all(found in vips for found in refusal.listeners):
         return (
-            f"{port} listens only on the VIP {where}: let the program listen on {asked} too. With "
+            f"{port} listens only on the VIP {where}: let the program listen on {probed} too. With "
             "the VIP as `connect_ip`, each director would get the master's result."
         )
-    return f"{port} listens only on {where}: let the program listen on {asked} too."
+    return f"{port} listens only on {where}: let the program listen on {probed} too."

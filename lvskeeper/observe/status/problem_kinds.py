@@ -89,7 +89,7 @@ class ProblemKind(_Facts, Enum):
         "Give all directors the same virtual_ipaddress, and reload.",
     )  # fmt: skip
     UNHEALTHY_MASTER = (
-        Cost.OUTAGE, "No healthy director has taken over, so clients come here despite the failure.",
+        Cost.OUTAGE, "No healthy director has taken over, so clients still come to this one.",
         "Repair what it tests, on either director; `lvskeeper explain instance {}` has details.",
         "InstanceImpaired",
     )  # fmt: skip
@@ -102,7 +102,7 @@ class ProblemKind(_Facts, Enum):
         _INSTANCE, "InstanceImpaired",
     )  # fmt: skip
     TRACKER_FAILS = (
-        Cost.RISK, "Whenever this director is master, clients come here despite the failure.",
+        Cost.RISK, "Whenever this director is master, clients come to it despite the failure.",
         _INSTANCE,
     )  # fmt: skip
     TAKEOVER_HELD = Cost.RISK, "Clients stay with the present master meanwhile.", _INSTANCE

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from lvskeeper.observe.status.problem_kinds import Cost
+from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
 from lvskeeper.observe.status.problem_list import ProblemEntry, has_withdrawn
 from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.views.director import VirtualView
@@ -31,7 +31,10 @@ def verdict(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> str:
 
 
 def _verdict(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> Iterator[str]:
-    if any(problem.cost is Cost.OUTAGE for problem in problems):
+    outages = {problem.kind for problem in problems if problem.cost is Cost.OUTAGE}
+    if outages == {ProblemKind.UNHEALTHY_MASTER}:  # a tracker fails, which may be its own mistake
+        yield "clients may not be served"
+    elif outages:
         yield "not all clients are served"
     if snapshot.problems:
         yield "a part of the daemon does not answer"

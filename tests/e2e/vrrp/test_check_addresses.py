@@ -12,6 +12,7 @@ from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside
 from lvskeeper.observe.status.problem_list import list_problems
+from lvskeeper.observe.status.text import render_head
 from lvskeeper.observe.views.public import public
 
 pytestmark = pytest.mark.root
@@ -35,7 +36,8 @@ CASES = {
 def file_of(cases):
     text, users = "", {}
     for port, (vips, probe, _, _) in cases.items():
-        text += f"vrrp_check c{port} {{\ntimeout 2\nweight -1\n{probe} {{\nconnect_port {port}\n}}\n}}\n"
+        text += f"vrrp_check c{port} {{\ntimeout 2\nweight -1\n"
+        text += f"{probe} {{\nconnect_port {port}\n}}\n}}\n"
         for vip in vips:
             users[vip] = f"{users.get(vip, '')}c{port}\n"
     for vip, checks in users.items():
@@ -58,8 +60,8 @@ def listen(address, port, probe):
 
 
 @contextlib.contextmanager
-def director(folder, cases, *sysctls):
-    (folder / "file.conf").write_text(file_of(cases))
+def director(folder, cases, *sysctls, text=None):
+    (folder / "file.conf").write_text(text or file_of(cases))
     with forwarding_network() as hosts, contextlib.ExitStack() as stack:
         host = hosts["one"]
         host.run(["sysctl", "-w", "net.ipv4.ip_nonlocal_bind=1", *sysctls])
@@ -103,3 +105,31 @@ def test_a_refusal_is_a_failure_also_without_ipv6_on_the_loopback(tmp_path):
 
         wanted = [f"{case[1]} 127.0.0.1:{port}: connection refused" for port, case in cases.items()]
         wait_until(lambda: failures() == wanted, lambda: str(failures()), pause=0.2)
+
+
+def says(daemon, words):
+    def head():
+        return render_head(Client(daemon.run_dir).snapshot(), 0)
+
+    wait_until(lambda: words in head(), head, pause=0.2)
+    return head()
+
+
+def test_status_does_not_claim_that_clients_of_a_service_at_the_vip_fail(tmp_path):
+    cases = {8007: CASES[8007]}
+    text = file_of(cases).replace("weight -1", "weight impaired")
+    with director(tmp_path, cases, text=text) as (_, daemon):
+        head = says(daemon, "master although it is impaired")
+    assert "Clients may not be served" in head
+    assert "listens only on the VIP" in head
+    assert "and fail" not in head
+
+
+def test_the_check_of_a_resource_may_ask_the_vip(tmp_path):
+    cases = {8007: CASES[8007]}
+    text = file_of(cases).replace("weight -1", "").replace("track_check", "resources")
+    text += (
+        "vrrp_resource c8007 {\nstart_command /bin/true\nuser root\ninterval 1\ncheck c8007\n}\n"
+    )
+    with director(tmp_path, cases, text=text) as (_, daemon):
+        says(daemon, f"write `connect_ip {VIP4}`")
