@@ -11,7 +11,7 @@ from support.manual import assert_as_shown, command_of, configurations, page
 from support.networks.forwarding_net import answers, forwarding_network
 from support.pair.joined_pair import SERVERS, VIP, joined_pair
 from support.traffic import single_requests
-from support.vrrp.vip_recipes import RECIPES, Program, manual_file
+from support.vrrp.vip_recipes import DNSMASQ, RECIPES, Program, manual_file, start_upstream
 from support.waiting import wait_until
 
 from lvskeeper.core.ipvs.segments import bare_segment
@@ -151,15 +151,15 @@ def test_follow_service(tmp_path):
 
 
 def test_a_dns_pair(tmp_path):
-    recipe = RECIPES["dns"]
     with pair(tmp_path, manual_file("dns")) as (hosts, master, backup):
+        start_upstream(hosts, tmp_path)
         programs = [
-            Program(recipe, one.host, address, tmp_path)
+            Program(DNSMASQ, one.host, address, tmp_path)
             for one, address in ((master, "192.0.2.1"), (backup, "192.0.2.2"))
         ]
         for program, one in zip(programs, (master, backup), strict=True):
             program.start()
             one.start(master=one is master)
         programs[0].answer_wrongly()
-        wait_until(lambda: recipe.ask(hosts["client"]) == "192.0.2.2")
+        wait_until(lambda: DNSMASQ.ask(hosts["client"]) == "192.0.2.2")
         assert_as_shown("guides/vip-checks", master.command)

@@ -1,57 +1,25 @@
-"""The VIP follows a `vrrp_check`: the manual's files with HAProxy, dnsmasq and nginx."""
+"""The VIP follows a `vrrp_check`: the manual's files with HAProxy, Unbound and nginx."""
 
 import contextlib
 import resource
-import sys
 import time
-from functools import partial
 
 import pytest
-from support.networks.forwarding_net import NEAR, forwarding_network
+from support.networks.forwarding_net import forwarding_network
 from support.traffic.http_servers import certificates
-from support.vrrp.vip_recipes import RECIPES, Program, manual_file
+from support.vrrp.vip_recipes import RECIPES, Program, manual_file, start_upstream
+from support.vrrp.vip_site import Director, move_the_vip, settled, takeovers
 from support.waiting import wait_until
-
-from lvskeeper.cli.client import Client
-from lvskeeper.lab.daemon import Daemon
-from lvskeeper.observe.status.problem_list import list_problems
-from lvskeeper.observe.status.text import render_head
 
 pytestmark = pytest.mark.root
 
-BOUND = 2 * (1 + 1) + 3.61
+BOUNDS = {"haproxy": 7.61, "dns": 9.61, "api": 7.61}
 """`fall` times (`interval` plus `timeout`), plus the master-down time."""
 HAPROXY = manual_file("haproxy")
 LOSE_ONE = """table ip loss { set lost { type inet_service; flags dynamic; size 1; }
     chain in { type filter hook input priority 0;
         iif lo ct state new th dport %d update @lost { th sport } counter drop; }; }"""
 """Drops all packets of the next probe."""
-
-
-class Director:
-    def __init__(self, recipe, hosts, name, folder):
-        self.host, self.client, self.recipe = hosts[name], hosts["client"], recipe
-        self.program = Program(recipe, self.host, f"192.0.2.{NEAR[name]}", folder)
-        self.daemon = Daemon(self.host, folder / "file.conf", folder / name)
-
-    def snapshot(self):
-        return Client(self.daemon.run_dir).snapshot()
-
-    def instance(self):
-        return self.snapshot().router.instances[0]
-
-    def head(self):
-        return render_head(self.snapshot(), 0)
-
-    def says(self, words):
-        wait_until(lambda: words in self.head(), self.head, pause=0.2)
-
-    def command(self, *words):
-        line = [sys.executable, "-m", "lvskeeper", *words, "--run-dir", str(self.daemon.run_dir)]
-        return self.host.run(line, check=False).stdout
-
-    def serves(self):
-        return self.recipe.ask(self.client) == self.program.address
 
 
 @pytest.fixture
@@ -64,34 +32,14 @@ def site(tmp_path):
             (tmp_path / "file.conf").write_text(text or manual_file(name))
             names = ("one", "two", "near1")[: 1 if text else RECIPES[name].directors]
             directors = [Director(RECIPES[name], hosts, host, tmp_path) for host in names]
+            if name == "dns":
+                start_upstream(hosts, tmp_path)
             for director in directors:
                 director.program.start()
                 stack.enter_context(director.daemon).start()
             return settled(directors)
 
         yield start
-
-
-def settled(directors):
-    """Wait until all are healthy and the master serves; return them, the master first."""
-
-    def is_settled():
-        directors.sort(key=lambda it: it.instance().state != "MASTER")
-        follows = all(it.instance().master for it in directors[1:])
-        is_healthy = not any(list_problems(it.snapshot()) for it in directors)
-        return follows and is_healthy and directors[0].serves()
-
-    wait_until(is_settled, lambda: "".join(it.head() for it in directors), pause=0.2)
-    directors[0].daemon.wait_for("vrrp_state_changed", new="MASTER")
-    return directors
-
-
-def takeovers(directors, since):
-    return [
-        event.seen - since
-        for it in directors
-        for event in it.daemon.events("vrrp_state_changed", since=since, new="MASTER")
-    ]
 
 
 @pytest.mark.parametrize("name", RECIPES)
@@ -102,12 +50,8 @@ def test_a_stop_a_hang_and_a_wrong_answer_move_the_vip(site, name):
         (Program.hang, "timed out"),
         (Program.answer_wrongly, RECIPES[name].wrong_answer),
     ):
-        master, *others = settled(directors)
-        mark = time.monotonic()
-        fault(master.program)
-        wait_until(partial(takeovers, others, mark), master.head)
-        assert min(takeovers(others, mark)) < BOUND, fault
-        wait_until(lambda others=others: any(it.serves() for it in others), master.head)
+        master, seconds = move_the_vip(directors, lambda it, fault=fault: fault(it.program))
+        assert seconds < BOUNDS[name], fault
         master.says(reason)
         master.program.start()
 
@@ -122,9 +66,8 @@ def test_one_lost_probe_moves_nothing(site, name):
         return " ".join(str(it.fields) for it in master.daemon.events(since=mark))
 
     wait_until(lambda: details().count("timed out") >= 2, details)  # it has failed, then passed
-    goal = master.instance().counters.sent + 2
-    wait_until(lambda: master.instance().counters.sent >= goal, pause=0.2)
-    assert not master.daemon.events("vrrp_impaired", since=mark)
+    master.wait_for_adverts(2)
+    assert not master.daemon.events("vrrp_impaired", "vrrp_state_changed", since=mark)
     assert not takeovers(others, mark)
     assert master.serves()
 
@@ -140,8 +83,7 @@ def test_each_view_has_the_reason_and_a_reload_keeps_the_state(site):
     one.program.start()
     file.write_text(file.read_text().replace("interval 1", "interval 0.5"))
     one.daemon.wait_for("reload_applied", since=one.daemon.reload())
-    goal = one.instance().counters.sent + 2
-    wait_until(lambda: one.instance().counters.sent >= goal, pause=0.2)
+    one.wait_for_adverts(2)
     assert one.instance().impairments, "a new check would pass with its first success"
 
 

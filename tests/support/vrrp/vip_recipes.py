@@ -18,6 +18,7 @@ from support.waiting import wait_until
 from lvskeeper.lab.netns import inside
 
 VIP = "192.0.2.10"
+UPSTREAM, FAR_ANSWER = "198.51.100.53", "203.0.113.1"
 HAPROXY = """
 defaults
     mode http
@@ -34,6 +35,21 @@ http {{
   access_log off; ssl_certificate server.pem; ssl_certificate_key server.key;
   server {{ listen 6443 ssl; return {status} {address}; }}
 }}
+"""
+UNBOUND = """
+server:
+    username: ""
+    chroot: ""
+    pidfile: ""
+    use-syslog: no
+    module-config: iterator
+    interface: 0.0.0.0
+    interface-automatic: yes
+    access-control: 0.0.0.0/0 allow
+    local-data: "{record}"
+forward-zone:
+    name: .
+    forward-addr: {upstream}
 """
 
 
@@ -53,6 +69,13 @@ def _nginx(file, address, *, wrong):
     return ["nginx", "-p", str(file.parent), "-e", os.devnull, "-c", str(file)]
 
 
+def _unbound(file, address, *, wrong):
+    """If it is *wrong*, the name has only a record of another type, so the answer is empty."""
+    record = "router.home.arpa. " + ("TXT other" if wrong else f"A {address}")
+    file.write_text(UNBOUND.format(record=record, upstream=UPSTREAM))
+    return ["unbound", "-d", "-c", str(file)]
+
+
 def _dnsmasq(file, address, *, wrong):
     file.write_text("" if wrong else f"host-record=router.home.arpa,{address}\n")
     return ["dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "-C", str(file)]
@@ -70,8 +93,13 @@ def _get(address, port):
             return reader.read().rpartition("\n")[2]
 
 
-def _resolve(address, port):
-    reply = dns.query.udp(dns.message.make_query("router.home.arpa", "A"), address, 1, port)
+def _upstream(file, _address, **_):
+    file.write_text(f"address=/example.org/{FAR_ANSWER}\nlocal-ttl=3600\n")
+    return ["dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "-C", str(file)]
+
+
+def resolve(address, port, name="router.home.arpa"):
+    reply = dns.query.udp(dns.message.make_query(name, "A"), address, 1, port)
     return str(reply.answer[0][0]) if reply.answer else ""
 
 
@@ -90,9 +118,10 @@ class Recipe(NamedTuple):
 
 RECIPES = {
     "haproxy": Recipe(2, 80, _haproxy, _get, "status 503"),
-    "dns": Recipe(2, 53, _dnsmasq, _resolve, "REFUSED"),
+    "dns": Recipe(2, 53, _unbound, resolve, "the answer has no record"),
     "api": Recipe(3, 6443, _nginx, _get, "status 500"),
 }
+DNSMASQ = RECIPES["dns"]._replace(command=_dnsmasq, wrong_answer="REFUSED")
 
 
 class Program:
@@ -118,3 +147,9 @@ class Program:
 
     def answer_wrongly(self):
         self.start(wrong=True)
+
+
+def start_upstream(hosts, folder):
+    """Start the name server that knows all names in example.org, on `far1`."""
+    hosts["far1"].ip(f"address add {UPSTREAM}/24 dev eth0")
+    Program(DNSMASQ._replace(command=_upstream), hosts["far1"], UPSTREAM, folder).start()
