@@ -96,6 +96,12 @@ class Session:
         """Return when :meth:`on_timer` must be called next."""
         return min(self._next_send, self._expires, self._closes)
 
+    def expected_failure(self, now: float) -> float | None:
+        """Return when it goes down, if it is up and half its detection time has passed."""
+        if self.state is State.UP and now - self.last_received > self.detection / 2:
+            return self.last_received + self.detection
+        return None
+
     def accepts_ttl(self, ttl: int) -> bool:
         """Return whether a packet with this TTL has passed at most ``max_hops`` routers.
 

@@ -28,6 +28,13 @@ class ProbeAddress(NamedTuple):
 
 
 @final
+class Recheck(NamedTuple):
+    """Bring up to date what the instance *key* tracks with ``weight impaired``."""
+
+    key: InstanceKey
+
+
+@final
 class Waits(NamedTuple):
     """The instance *key* does not take over, although VRRP would."""
 
@@ -43,4 +50,6 @@ class WaitExpired(NamedTuple):
     lacking: str
 
 
-Effect: TypeAlias = Apply | SendMessage | NeedServices | ProbeAddress | Waits | WaitExpired
+Effect: TypeAlias = (
+    Apply | SendMessage | NeedServices | ProbeAddress | Recheck | Waits | WaitExpired
+)

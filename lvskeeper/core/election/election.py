@@ -23,6 +23,7 @@ from lvskeeper.core.election.handover import Handover, Terms
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_INTERVAL, Answered, Inquiry
 from lvskeeper.core.election.other_master import OtherMaster
 from lvskeeper.core.election.peers import Doubt, PeerConditions, Served
+from lvskeeper.core.election.shared_failure import SharedFailure, may_have_ended
 from lvskeeper.core.election.waits import Delay, Waiting
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
@@ -30,6 +31,7 @@ from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Apply, Router
 from lvskeeper.core.vrrp.order import Condition, Criterion, Proof, Reach, Standing, outranks
 from lvskeeper.core.vrrp.states import MUTE, State
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackingResult
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
 from lvskeeper.core.vrrp.wire import readiness
@@ -38,12 +40,12 @@ from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
     from lvskeeper.core.vrrp.links import watch as links
-    from lvskeeper.core.vrrp.tracking.priority import TrackingResult
 
 STRANGER_INTERVAL: Final = 10.0
 """Seconds between two questions to a master that has turned out to belong to another pair."""
 _NO_FINDINGS: Final = Reach(), Proof.ANSWER, "", ""
 _REVIEWED: Final = (fx.StateChanged, fx.PriorityChanged, fx.FaultsChanged, fx.ImpairmentsChanged)
+_NOTED: Final = (*_REVIEWED, fx.PeerResigned)
 
 
 @final
@@ -52,6 +54,7 @@ class _Seat:
 
     def __init__(self) -> None:
         self.waiting: Final = Waiting()
+        self.shared_failure: Final = SharedFailure()
         self.handover: Handover | None = None
         self.excluded: frozenset[int] = frozenset()
         self.wait = self.reported = ""
@@ -86,6 +89,7 @@ class Election:
         self.mute: Final[set[InstanceKey]] = set()
         """The instances whose last advert could not be sent to any destination."""
         self._rivals: frozenset[InstanceKey] = frozenset()
+        self._doubts: Final[set[TrackId]] = set()
         self._problems: Final[dict[str, str]] = {}
         """Why this director is not ready, by the parts that say so."""
         self._facts = Facts()
@@ -112,6 +116,8 @@ class Election:
         self._own = {key: own for key, own in self._own.items() if key in self._seats}
         self._active.intersection_update(self._seats)
         self._fallen.clear()
+        self._doubts.clear()
+        self._inquiry.keep_only(self._seats)
         self.mute.intersection_update(self._seats)
         self._changed = set(self._seats)
 
@@ -142,6 +148,10 @@ class Election:
         if (seat := self._seats.get(key)) is not None and problem != seat.flapping:
             seat.flapping = problem
             self._changed.add(key)
+
+    def set_doubt(self, track: TrackId, *, is_doubted: bool) -> None:
+        """Note whether the status of *track* seems about to change; call it before a take-over."""
+        (self._doubts.add if is_doubted else self._doubts.discard)(track)
 
     def set_rivals(self, keys: Iterable[InstanceKey]) -> None:
         """Note the masters that have left the clients to a second one."""
@@ -175,9 +185,14 @@ class Election:
 
     def on_effect(self, effect: fx.Effect, now: float) -> None:
         """Note what a state machine has reported."""
-        if not isinstance(effect, _REVIEWED) or (seat := self._seats.get(effect.key)) is None:
+        if not isinstance(effect, _NOTED) or (seat := self._seats.get(effect.key)) is None:
+            return
+        if isinstance(effect, fx.PeerResigned):
+            seat.shared_failure.on_resignation(now)
             return
         self._changed.add(effect.key)
+        if isinstance(effect, fx.ImpairmentsChanged) and effect.key in self._router.instances:
+            seat.shared_failure.on_impairments(self._router.instances[effect.key], now)
         if isinstance(effect, fx.StateChanged):
             seat.waiting.on_change(effect, now)
             if seat.handover is not None and effect.key in self._router.instances:
@@ -274,10 +289,12 @@ class Election:
         if instance.state is not State.BACKUP or instance.installing or instance.deadline() > now:
             return []
         found = self._peers.watch.postpone(instance, now) if self._peers.watch else None
-        before, links = seat.waiting.delayed_for(now), Delay(*found) if found else None
+        before, first = seat.waiting.delayed_for(now), Delay(*found) if found else None
         if seat.flapping:
-            links = links or seat.waiting.for_first_answer(instance, now)
-        delay = seat.waiting.delay(instance, self._facts, now, links=links, answered=answered)
+            first = first or seat.waiting.for_first_answer(instance, now)
+        doubts = self._doubts.intersection(self._router.impairing_tracks(key))
+        first = first or seat.shared_failure.delay(instance, doubts, now)
+        delay = seat.waiting.delay(instance, self._facts, now, first=first, answered=answered)
         if delay is None:
             # The old master may have fallen silent only because it cannot send.
             members = self._router.unit(key) if seat.other_master.is_known else ()
@@ -460,6 +477,8 @@ class Election:
                 peers = self._peers.compared(member, own, seat.handover, now)
                 may_resign = seat.handover is not None and seat.handover.may_resign(peers)
                 standing = Standing(own, peers, lost if member is first else "", may_resign)
+            if may_have_ended(member, standing):
+                yield out.Recheck(key)
             if standing != member.standing:
                 yield Apply(key, ev.Compared(standing))
 

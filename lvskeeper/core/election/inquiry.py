@@ -63,6 +63,14 @@ class Inquiry:
         self._waiting: dict[tuple[InstanceKey, bytes], _Asker] = {}
         """The questions whose answers wait for the IPVS process."""
 
+    def keep_only(self, keys: Container[InstanceKey]) -> None:
+        """Forget the instances that are not among *keys*, and their peers."""
+        for table in (self._queried, self._introduced, self._answers, self._askers):
+            for key in [key for key in table if key not in keys]:
+                del table[key]
+        for peer in set(self.services).difference(*self._answers.values()):
+            del self.services[peer]
+
     # -- own questions
 
     def query(

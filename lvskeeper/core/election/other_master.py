@@ -44,7 +44,7 @@ class OtherMaster:
 
         A weight moves the addresses only if a healthy peer is above the priority that remains after
         the failure. So a peer has probably failed if it lacks just that weight to be above it.
-        A wrong estimate leaves two masters, as plain VRRP does, but no client without service.
+        A wrong estimate leaves two masters, as plain VRRP does, or favours a peer that has failed.
         """
         gap = own.healthy_priority - self._priority
         weights = (abs(track.weight) for track in tracks if track.id.kind is not TrackKind.FILE)

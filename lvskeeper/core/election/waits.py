@@ -79,15 +79,15 @@ class Waiting:
         return Delay(until) if may_be_replaced and now < until else None
 
     def delay(
-        self, instance: Instance, facts: Facts, now: float, *, links: Delay | None, answered: bool
+        self, instance: Instance, facts: Facts, now: float, *, first: Delay | None, answered: bool
     ) -> Delay | None:
         """Return how long the take-over of *instance*, which is due, must wait.
 
-        The delay of its *links* comes first. *answered* says whether the last probe had an answer.
+        *first* is a delay for another reason. *answered* says whether the last probe had an answer.
         """
         if now >= self._delay.until + MAX_DECISION_DELAY:
             self._delay, self._probes = Delay(-inf), 0
-        delay = links or self._find_master(instance, facts, now, answered=answered)
+        delay = first or self._find_master(instance, facts, now, answered=answered)
         self._delay = delay or Delay(-inf)
         return delay
 

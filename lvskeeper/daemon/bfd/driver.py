@@ -19,6 +19,7 @@ from lvskeeper.daemon.bfd.vrrp_sessions import VrrpSessionTable, session_name
 from lvskeeper.daemon.ipc.bfd import (
     MasterChanged,
     MasterWatch,
+    Overdue,
     SessionChanged,
     SessionStatus,
     VrrpSessions,
@@ -199,6 +200,12 @@ class BfdDriver:
             for watch in self.vrrp.requested.watches
         )
         return "watches master" if watched else "watched by backup"
+
+    def overdue(self) -> Overdue:
+        """Return the configured sessions that have missed a packet."""
+        now, sessions = self._loop.time(), self.node.sessions
+        times = {name: sessions[name].expected_failure(now) for name in self._configured}
+        return Overdue({name: down_at for name, down_at in times.items() if down_at is not None})
 
     def invalid(self) -> int:
         """Return how many received packets were invalid."""

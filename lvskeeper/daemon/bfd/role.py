@@ -16,7 +16,15 @@ import msgspec
 
 from lvskeeper.daemon.bfd.driver import BfdDriver
 from lvskeeper.daemon.bfd.snapshot import view_bfd
-from lvskeeper.daemon.ipc.bfd import MasterChanged, SessionChanged, Started, ToBfd, VrrpSessions
+from lvskeeper.daemon.ipc.bfd import (
+    FindOverdue,
+    MasterChanged,
+    Overdue,
+    SessionChanged,
+    Started,
+    ToBfd,
+    VrrpSessions,
+)
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Channel, Heartbeat, Report, Stop, Stopped
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import Request, Response
@@ -146,6 +154,8 @@ class BfdRole:
                 self._driver.report_all()
             case VrrpSessions():
                 self._driver.request(message)
+            case FindOverdue():
+                self._router.send(Overdue, msgspec.json.encode(self._driver.overdue()))
             case _:
                 assert_never(message)
 

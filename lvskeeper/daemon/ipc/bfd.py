@@ -100,11 +100,24 @@ class VrrpSessions(msgspec.Struct, frozen=True, tag=True):
 
 
 @final
+class FindOverdue(msgspec.Struct, frozen=True, tag=True):
+    """Router to bfd: send :class:`Overdue` now."""
+
+
+@final
+class Overdue(msgspec.Struct, frozen=True, tag=True):
+    """Bfd to router: the configured sessions that are up, but have missed a packet."""
+
+    down_at: dict[str, float]
+    """By their names: when each goes down without a packet, on the monotonic clock."""
+
+
+@final
 class Started(msgspec.Struct, frozen=True, tag=True):
     """First message of each process: the other side sends everything that it knows again."""
 
     pid: int
 
 
-FromBfd: TypeAlias = SessionChanged | MasterChanged | Started
-ToBfd: TypeAlias = VrrpSessions | Started
+FromBfd: TypeAlias = SessionChanged | MasterChanged | Overdue | Started
+ToBfd: TypeAlias = VrrpSessions | FindOverdue | Started

@@ -8,7 +8,15 @@ from typing import Final, final
 
 import msgspec
 
-from lvskeeper.daemon.ipc.bfd import FromBfd, MasterChanged, SessionChanged, Started, VrrpSessions
+from lvskeeper.daemon.ipc.bfd import (
+    FindOverdue,
+    FromBfd,
+    MasterChanged,
+    Overdue,
+    SessionChanged,
+    Started,
+    VrrpSessions,
+)
 from lvskeeper.daemon.ipc.state_socket import StateSocket
 
 
@@ -27,6 +35,8 @@ class BfdClient:
     ) -> None:
         self._on_change: Final = on_change
         self._sessions = VrrpSessions()
+        self.overdue = Overdue({})
+        """The last answer to :meth:`find_overdue`."""
         self._decoder: msgspec.json.Decoder[FromBfd] = msgspec.json.Decoder(FromBfd)
         self._socket: Final = StateSocket(loop, end, self._receive)
         self._socket.send(Started, msgspec.json.encode(Started(os.getpid())))
@@ -36,6 +46,10 @@ class BfdClient:
         if sessions != self._sessions:
             self._sessions = sessions
             self._send()
+
+    def find_overdue(self) -> None:
+        """Ask which sessions have missed a packet."""
+        self._socket.send(FindOverdue, msgspec.json.encode(FindOverdue()))
 
     def close(self) -> None:
         """Stop receiving changes."""
@@ -48,5 +62,7 @@ class BfdClient:
         message = self._decoder.decode(packet)
         if isinstance(message, Started):
             self._send()
+        elif isinstance(message, Overdue):
+            self.overdue = message
         else:
             self._on_change(message)

@@ -28,6 +28,7 @@ from lvskeeper.daemon.router.reports.notifications import Notifications
 from lvskeeper.daemon.router.resources import Resources
 from lvskeeper.daemon.router.scheduling import Scheduling
 from lvskeeper.daemon.router.tracking.bfd_sessions import BfdSessions
+from lvskeeper.daemon.router.tracking.doubts import Doubts
 from lvskeeper.daemon.router.tracking.script_hosts import ScriptHosts
 from lvskeeper.daemon.router.tracking.service_tracking import ServiceTracking
 from lvskeeper.daemon.router.tracking.trackers import Trackers
@@ -43,7 +44,7 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         ClaimListener(shared),
         PeerQuestions(shared),
     )
-    trackers = Trackers(shared)
+    trackers, sessions = Trackers(shared), BfdSessions(shared, bfd)
     return (
         Scheduling(shared),
         EffectLog(shared),  # an effect is logged before its consequences
@@ -59,7 +60,8 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         claims,  # it must not defend the addresses during a handover at a stop
         ExtraGarps(shared),
         VipFirewallManager(shared),
-        BfdSessions(shared, bfd),
+        sessions,
+        Doubts(shared, trackers, sessions),
         ServiceTracking(shared),
         SilentLinks(shared),
         Resources(shared),  # at a stop, they end before the peer is asked to take over

@@ -115,6 +115,12 @@ class TrackedFiles:
             self._forget_unused()
             self._arm()
 
+    def recheck(self) -> None:
+        """Read the files that cannot be watched now."""
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = asyncio.get_running_loop().call_later(0, self._check)
+
     def close(self) -> None:
         """Stop tracking."""
         for track in self._tracks.values():

@@ -114,6 +114,17 @@ class TrackedProcesses:
             for track in self._tracks.values()
         }
 
+    def recheck(self) -> None:
+        """Count the processes now, unless the kernel reports each change."""
+        if self._poll is not None:
+            self._poll.cancel()
+            self._poll = asyncio.get_running_loop().call_later(0, self._on_poll)
+
+    def is_doubted(self, name: str) -> bool:
+        """Return whether the status of the entry *name* is about to change."""
+        track = self._tracks.get(name)
+        return track is not None and track.machine is not None and track.machine.is_doubted
+
     def failure(self, wanted: TrackId) -> str:
         """Return what was looked for and found, if the entry has failed; arguments stay secret."""
         track = self._tracks.get(wanted.name)

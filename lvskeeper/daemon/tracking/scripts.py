@@ -130,6 +130,16 @@ class TrackedScripts:
         """Return the current status of each script."""
         return {track.id: track.machine.status for track in self._tracks.values()}
 
+    def recheck(self, name: str) -> None:
+        """Run the script *name* now, if there is one."""
+        if (track := self._tracks.get(name)) is not None:
+            track.machine.recheck()
+            self._arm(track)
+
+    def is_doubted(self, name: str, now: float) -> bool:
+        """Return whether the status of the script *name* seems about to change."""
+        return name in self._tracks and self._tracks[name].machine.is_doubted(now)
+
     def failure(self, track: TrackId) -> ScriptEnd | None:
         """Return the last run of *track*, if it is a script that has failed."""
         script = self._tracks.get(track.name)
@@ -246,7 +256,7 @@ class TrackedScripts:
             case _:
                 assert_never(answer)
         self._forget_run(track)
-        track.machine.on_exit(well=end.status == 0)
+        track.machine.on_exit(asyncio.get_running_loop().time(), well=end.status == 0)
         if not track.late:
             self._report_result(track, end)
         self._arm(track)
@@ -257,7 +267,7 @@ class TrackedScripts:
 
     def _on_verdict(self, track: _Track, verdict: CheckVerdict) -> None:
         self._forget_run(track)
-        track.machine.on_exit(well=verdict.well)
+        track.machine.on_exit(asyncio.get_running_loop().time(), well=verdict.well)
         if verdict.well is None:
             end = ScriptEnd(error=verdict.reason)
         else:
@@ -268,11 +278,11 @@ class TrackedScripts:
     def _on_lost(self, track: _Track) -> None:
         """End a run whose host was lost, without a result: the script itself may be fine."""
         self._forget_run(track)
+        now = asyncio.get_running_loop().time()
         if track.machine.status.well is None:
-            now = asyncio.get_running_loop().time()
             track.machine = ScriptTracker(track.spec.spec, now + FIRST_RESTART_DELAY)
         else:
-            track.machine.on_exit(well=track.machine.status.well)
+            track.machine.on_exit(now, well=track.machine.status.well)
         self._arm(track)
 
     def _report_result(self, track: _Track, end: ScriptEnd) -> None:

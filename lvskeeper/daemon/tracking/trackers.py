@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final, final
 
-from lvskeeper.core.vrrp.tracking.priority import Status, TrackId
+from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
 from lvskeeper.daemon.specs.router import TrackedFile, TrackedProcess, TrackedScript
 from lvskeeper.daemon.tracking.events import ScriptEnd, TrackNews
 from lvskeeper.daemon.tracking.files import TrackedFiles
@@ -55,6 +55,21 @@ class Tracking:
             **self._files.statuses(),
             **self._processes.statuses(),
         }
+
+    def recheck(self, track: TrackId) -> None:
+        """Bring the status of *track* up to date soon; a change arrives as any other does."""
+        if track.kind is TrackKind.SCRIPT:
+            self._scripts.recheck(track.name)
+        elif track.kind is TrackKind.FILE:
+            self._files.recheck()
+        elif track.kind is TrackKind.PROCESS:
+            self._processes.recheck()
+
+    def is_doubted(self, track: TrackId, now: float) -> bool:
+        """Return whether *track* is a script or a process whose status seems about to change."""
+        if track.kind is TrackKind.SCRIPT:
+            return self._scripts.is_doubted(track.name, now)
+        return track.kind is TrackKind.PROCESS and self._processes.is_doubted(track.name)
 
     def failure(self, track: TrackId) -> ScriptEnd | None:
         """Return the last run of the script *track*, if it has failed."""

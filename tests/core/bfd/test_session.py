@@ -167,3 +167,11 @@ def test_any_loss_and_delay_ends_in_a_session_that_is_up(seed):
         assert State.ADMIN_DOWN not in states
     link.run(20)
     assert link.changes == [[], []], "nothing changes without a reason"
+
+
+def test_a_failure_is_expected_after_half_the_detection_time():
+    session = up_link().session(0)
+    last, detection = session.last_received, session.detection
+    assert session.expected_failure(last + 0.4 * detection) is None
+    assert session.expected_failure(last + 0.6 * detection) == last + detection
+    assert Link(spec_of(0), spec_of(1)).session(0).expected_failure(9.0) is None

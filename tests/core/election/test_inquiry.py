@@ -146,3 +146,12 @@ def test_a_master_with_other_addresses_is_asked_rarely_once_it_has_answered():
     lb.answer(excluded=numbers_of([HIGH]))
     assert not asks_after(1)
     assert not lb.election.known_peers(KEY)
+
+
+def test_a_reload_forgets_the_peers_of_removed_instances_only():
+    lb = elected().answer(services=Services.of(()))
+    services = lb.election._inquiry.services
+    lb.election.follow(lb.router, {})
+    assert lb.election.answers(KEY, lb.now).keys() == services.keys() == {HIGH}
+    lb.remove_instances()
+    assert lb.election.answers(KEY, lb.now) == services == {}

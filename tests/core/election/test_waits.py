@@ -17,7 +17,7 @@ START, FOR_EVER = 200.0, 1000.0
 def waited(facts, *, answered):
     waiting, instance, now = Waiting(), backup(spec()), START
     while now < START + FOR_EVER and (
-        delay := waiting.delay(instance, facts, now, links=None, answered=answered)
+        delay := waiting.delay(instance, facts, now, first=None, answered=answered)
     ):
         now = delay.until
     return now - START
@@ -39,7 +39,7 @@ def test_only_a_full_conntrack_table_delays_the_answer_to_silence(facts, answere
 def test_one_answer_among_lost_probes_is_enough():
     waiting, instance, now = Waiting(), backup(spec()), START
     for answered in ([False] * PROBES + [True]) * 3:
-        delay = waiting.delay(instance, FULL, now, links=None, answered=answered)
+        delay = waiting.delay(instance, FULL, now, first=None, answered=answered)
         assert delay.probes is not answered
         now = delay.until
 
@@ -67,8 +67,8 @@ def after(*entries):
     return waiting
 
 
-def due(waiting, now, instance=None, facts=FULL, *, links=None, answered=False):
-    return waiting.delay(instance or backup(spec()), facts, now, links=links, answered=answered)
+def due(waiting, now, instance=None, facts=FULL, *, first=None, answered=False):
+    return waiting.delay(instance or backup(spec()), facts, now, first=first, answered=answered)
 
 
 def test_a_problem_of_its_own_is_named_before_what_it_lacks():
@@ -100,7 +100,7 @@ def test_only_a_master_returns_at_once_from_a_fault_too_brief_for_a_takeover(bef
 
 def test_a_test_of_the_links_comes_before_the_probes():
     links = Delay(START + 1, "it tests its links")
-    assert due(Waiting(), START, links=links) == links
+    assert due(Waiting(), START, first=links) == links
 
 
 def test_the_status_keeps_the_reason_between_probes_and_drops_it_when_adverts_return():

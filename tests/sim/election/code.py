@@ -35,6 +35,7 @@ MODULES = {
 RECONCILER_MODULES = {
     "reconciler": "daemon.router.reconciler",
     "component": "daemon.router.base.component",
+    "checks": "daemon.ipc.checks",
 }
 OLDER_MODULES = {
     "driver": "daemon.router.driver",

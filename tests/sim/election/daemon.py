@@ -43,7 +43,7 @@ class Daemon:
     async def _run_script(self):
         """Let the script have its first result after the start, as a real one has."""
         await self._loop.advance(0.01)
-        self._has_result = True
+        self._has_result = not self._setup.check
         self.follow()
 
     async def _every_second(self):
@@ -142,6 +142,8 @@ class Interfaces(Component):
     def on_effect(self, runtime, effect):
         if isinstance(effect, self._daemon.code.effects.StateChanged):
             self._daemon.on_state(runtime, effect)
+        elif isinstance(effect, self._daemon.code.effects.ImpairmentsChanged):
+            self._daemon.machine.impaired_at = self._loop.time() if effect.impairments else None
 
 
 _KERNEL_ONLY = ("BfdSessions", "Notifications", "Trackers", "VipFirewallManager")
@@ -153,8 +155,11 @@ class ReconcilingDaemon(Daemon):
         super().__init__(machine, context, version)
         reconciler, emit = self.code.reconciler, machine.events.append
         self._shared = shared = self.code.component.Shared(emit, self._to_supervisor, Path("/run"))
-        with mock.patch.dict(vars(reconciler), _STAND_INS, InterfaceMonitor=Interfaces):
+        shared.checks.run = self._run_check
+        trackers = {"Trackers": reconciler.Trackers} if machine.setup.check else {}
+        with mock.patch.dict(vars(reconciler), _STAND_INS, InterfaceMonitor=Interfaces, **trackers):
             self._reconciler = reconciler.Reconciler(shared)
+        self._trackers = [it for it in self._reconciler.components if type(it) in trackers.values()]
         self.driver, self._links = shared.driver, shared.links
         self._on_link_up, self._upkeep = shared.announcer.on_link_up, self._reconciler.upkeep
         self.fill_links()
@@ -172,6 +177,20 @@ class ReconcilingDaemon(Daemon):
 
     def _reload(self):
         self._reconciler.apply(self.spec)
+        self._tasks += (self.spawn(trackers.prepare(self.spec)) for trackers in self._trackers)
+
+    def _run_check(self, check, on_verdict):
+        """Stand in for the check process; the program is asked at the beginning of the run."""
+        machine = self.machine
+        well = machine.healthy if machine.can_check else None
+        seconds = check.spec.limit if well is False and machine.hangs else machine.answer_time
+
+        async def run():
+            await self._loop.advance(seconds)
+            on_verdict(self.code.checks.CheckVerdict(0, well, "" if well else "no answer"))
+
+        self._tasks = [*(task for task in self._tasks if not task.done()), self.spawn(run())]
+        return 0
 
     def _to_supervisor(self, message):
         if isinstance(message, self.code.channel.NeedReadiness):
@@ -197,3 +216,5 @@ class ReconcilingDaemon(Daemon):
     def close(self):
         self._end_tasks()
         self._reconciler.stop()
+        for trackers in self._trackers:
+            self.spawn(trackers.finish())

@@ -20,8 +20,10 @@ class Machine:
         self.setup = setup.plain if self.plain else setup
         self.on = self.healthy = self.knows_neighbours = self.has_source = True
         self.shortage = ""
+        self.can_check, self.hangs, self.answer_time = True, False, 0.005
+        """For a `vrrp_check`: whether it runs, whether a failure is its timeout, its seconds."""
         self.virtual_servers = ()
-        self.daemon = self.saved = self.left_at = None
+        self.daemon = self.saved = self.left_at = self.impaired_at = None
         self.holds = set()
         self.takeovers, self.events = [], []
         self.runs, self.calls = set(), []

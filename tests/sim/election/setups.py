@@ -44,6 +44,8 @@ class Setup:
     """The name of each resource, and its commands beside the start."""
     resource_time: float = 0.1
     startup_delay: int = 0
+    check: str = ""
+    """The timing of a `vrrp_check` that replaces the script, whose results come at once."""
 
     def __str__(self):
         changed = (f"{k}={v!r}" for k, v in vars(self).items() if v != getattr(Setup, k))
@@ -66,6 +68,10 @@ class Setup:
     def text(self, number):
         track = f"track_script {{\napp weight {self.weight}\n}}\n"
         text = 'vrrp_script app {\nscript "/bin/true"\n}\n'
+        if self.check:
+            track = track.replace("track_script", "track_check")
+            timing = self.check.replace(", ", "\n")
+            text = f"vrrp_check app {{\n{timing}\nHTTP_GET {{\nurl {{\npath /\n}}\n}}\n}}\n"
         if self.weight == SERVICE:
             track = "track_virtual_server {\n192.0.2.100 80\n}\n"
             text = "virtual_server 192.0.2.100 80 {\nprotocol TCP\nlb_algo rr\nlb_kind DR\n"

@@ -219,6 +219,10 @@ class Router:
         """Return what an instance and its sync group track, with the statuses."""
         return tuple((track, self._statuses.get(track.id, UNKNOWN)) for track in self._tracks[key])
 
+    def impairing_tracks(self, key: InstanceKey) -> list[TrackId]:
+        """Return what an instance and its sync group track with ``weight impaired``."""
+        return [track.id for track in self._tracks[key] if track.impairs]
+
     def deadline(self) -> float:
         """Return when ``on_timer`` is due; infinite for never."""
         first = self._deadlines.first()

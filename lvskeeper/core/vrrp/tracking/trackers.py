@@ -11,7 +11,7 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.vrrp.states import IllegalTransitionError
-from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, UNKNOWN, Status
+from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, IMPAIRING, UNKNOWN, Status
 
 MAX_SHIFT: Final = 0.1
 """Seconds by which a check may run early, until it shares the wake-up of each whole second."""
@@ -23,6 +23,8 @@ time.
 """
 MAX_RUN_DELAY: Final = 0.25
 """Seconds between a timeout and the time of the next run, within which that run is not skipped."""
+MAX_RESULT_DELAY: Final = 0.1
+"""Seconds that a take-over waits for the usual end of a run. So a slow script delays none."""
 FLAP_DELAY: Final = 1.0
 """Seconds until a link no longer counts as flapping; the time doubles with each flap."""
 MAX_FLAP_DELAY: Final = 60.0
@@ -64,7 +66,10 @@ class ScriptAction(Enum):
 class ScriptTracker:
     """The status of a track script. The first result sets it; later, ``rise`` or ``fall`` apply."""
 
-    __slots__ = ("_due", "_end", "_granted", "_is_run_owed", "_row", "_running", "_spec", "_status")
+    __slots__ = (
+        "_began", "_due", "_end", "_granted", "_is_awaited", "_is_run_owed", "_row", "_running",
+        "_seconds", "_spec", "_status",
+    )  # fmt: skip
 
     def __init__(self, spec: ScriptSpec, due: float, known: Status = UNKNOWN) -> None:
         """Create the tracker of *spec*; the first run starts at *due*.
@@ -83,6 +88,10 @@ class ScriptTracker:
         """Whether the next run begins as soon as the script has ended."""
         self._row = 0
         """Results in a row that contradict the present status."""
+        self._began = self._seconds = 0.0
+        """When the latest run began, and how long the last complete one took."""
+        self._is_awaited = False
+        """Whether :meth:`recheck` has had no result yet."""
 
     @property
     def status(self) -> Status:
@@ -97,6 +106,19 @@ class ScriptTracker:
     def deadline(self) -> float:
         """Return when ``on_timer`` is due."""
         return min(self._due, self._end[0] if self._end else inf)
+
+    def recheck(self) -> None:
+        """Run now, or after the present run: a peer has seen a change since that began."""
+        self._is_awaited = True
+        if self._running:
+            self._is_run_owed = True
+        else:
+            self._due = -inf
+
+    def is_doubted(self, now: float) -> bool:
+        """Return whether the last result contradicts the status, or an awaited one is due."""
+        usual_end = (self._began if self._running else now) + self._seconds
+        return self._row > 0 or (self._is_awaited and usual_end <= now + MAX_RESULT_DELAY)
 
     def on_timer(self, now: float) -> list[ScriptAction]:
         """Return the actions to take now."""
@@ -120,7 +142,7 @@ class ScriptTracker:
             elif self._running:
                 actions.append(ScriptAction.SKIP)
             else:
-                self._running, self._granted = True, False
+                self._running, self._granted, self._began = True, False, now
                 if not self._spec.ends_itself:
                     self._end = (now + self._spec.limit, ScriptAction.TERMINATE)
                 actions.append(ScriptAction.RUN)
@@ -146,33 +168,36 @@ class ScriptTracker:
             self._granted = True
             self._end = (now + min(late, self._spec.limit), ScriptAction.TERMINATE)
 
-    def on_exit(self, *, well: bool | None) -> None:
+    def on_exit(self, now: float, *, well: bool | None) -> None:
         """Handle the end of the running script; a script that timed out has already failed.
 
-        ``None`` is no result. The instance needs a first one to begin, which ``init_fail`` chooses.
+        ``None`` is no result, and keeps the status. But an instance needs a first one to begin. It
+        then leaves the addresses to a peer that is known to be well, and serves if there is none.
         """
         if not self._running:
             raise IllegalTransitionError("a result, but no script is running")
-        self._running = False
+        self._running, self._is_awaited, self._seconds = False, False, now - self._began
         is_in_time = self._spec.ends_itself or (
             self._end and self._end[1] is ScriptAction.TERMINATE
         )
-        if is_in_time and (well is not None or self._status.well is None):
-            self._count(well=not self._spec.init_fail if well is None else well)
+        if is_in_time and well is not None:
+            self._count(well=well)
+        elif is_in_time and self._status.well is None:
+            self._status = FAILED if self._spec.init_fail else IMPAIRING
         self._end = None
         if self._is_run_owed:
             self._due = -inf
 
     def _count(self, *, well: bool) -> None:
-        if self._status.well is well:
+        result = HEALTHY if well else FAILED
+        if result == self._status:
             self._row = 0
             return
         self._row += 1
         needed = self._spec.rise if well else self._spec.fall
-        is_first = self._status.well is None and not (well and self._spec.init_fail)
+        is_first = self._status in {UNKNOWN, IMPAIRING} and not (well and self._spec.init_fail)
         if is_first or self._row >= needed:
-            self._status = HEALTHY if well else FAILED
-            self._row = 0
+            self._status, self._row = result, 0
 
 
 @final
@@ -260,9 +285,14 @@ class ProcessTracker:
         """Well or failed."""
         return HEALTHY if self._healthy else FAILED
 
+    @property
+    def is_doubted(self) -> bool:
+        """Whether the present count contradicts the status, until its delay has passed."""
+        return self._seen != self._healthy
+
     def deadline(self) -> float:
         """Return when the present count takes effect; infinite if it already has."""
-        if self._seen == self._healthy:
+        if not self.is_doubted:
             return inf
         return self._since + (self._spec.up_delay if self._seen else self._spec.down_delay)
 

@@ -109,6 +109,13 @@ class Component(Listener):
         """Return the present status of each object that the feature tracks."""
         return {}
 
+    def recheck(self, track: TrackId) -> None:
+        """Find out soon whether *track* is still well, if this feature tracks it."""
+
+    def is_doubted(self, track: TrackId, now: float) -> bool:  # noqa: ARG002
+        """Return whether this feature tracks *track*, and its status seems about to change."""
+        return False
+
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
         """Finish the change: the instances have *spec*. Before their start, *before* is None."""
 

@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Callable, Iterable, Mapping
+from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 from msgspec.structs import replace
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
 
 SESSION_TIMEOUT: Final = 5.0
 """Seconds without a session to the master after which a backup reports the missing session."""
+REPORT_TIMEOUT: Final = 0.1
+"""Seconds in which the bfd role reports that a session has gone down."""
 
 
 @final
@@ -63,6 +66,17 @@ class BfdSessions(Component):
     @override
     def statuses(self) -> Mapping[TrackId, Status]:
         return self._statuses
+
+    @override
+    def recheck(self, track: TrackId) -> None:
+        if track.kind is TrackKind.BFD and self._client is not None:
+            self._client.find_overdue()
+
+    @override
+    def is_doubted(self, track: TrackId, now: float) -> bool:
+        if track.kind is not TrackKind.BFD or self._client is None:
+            return False
+        return now < self._client.overdue.down_at.get(track.name, -inf) + REPORT_TIMEOUT
 
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:

@@ -49,6 +49,19 @@ class Trackers(Component):
         return {**self._tracking.statuses(), **self._checks.statuses()}
 
     @override
+    def recheck(self, track: TrackId) -> None:
+        if track.kind is TrackKind.CHECK:
+            self._checks.recheck(track.name)
+        else:
+            self._tracking.recheck(track)
+
+    @override
+    def is_doubted(self, track: TrackId, now: float) -> bool:
+        if track.kind is TrackKind.CHECK:
+            return self._checks.is_doubted(track.name, now)
+        return self._tracking.is_doubted(track, now)
+
+    @override
     def problems(self) -> Iterator[ProblemView]:
         for name, reason in self._client.unrun.items():
             text = f"{name} cannot run, so it would not notice a failure: {reason}"

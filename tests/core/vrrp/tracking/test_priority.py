@@ -209,7 +209,7 @@ def outcomes(tracker: ScriptTracker, results: str) -> str:
     reported = ""
     for letter in results:
         assert tracker.on_timer(tracker.deadline()) == [ScriptAction.RUN]
-        tracker.on_exit(well=letter == "+")
+        tracker.on_exit(0.0, well=letter == "+")
         reported += "u" if tracker.status.well else "d"
     return reported
 
@@ -231,7 +231,7 @@ def test_init_fail_needs_a_rise() -> None:
     tracker = ScriptTracker(ScriptSpec(rise=2, init_fail=True), 0.0)
     for expected in (UNKNOWN, HEALTHY):
         tracker.on_timer(tracker.deadline())
-        tracker.on_exit(well=True)
+        tracker.on_exit(0.0, well=True)
         assert tracker.status == expected
     assert outcomes(ScriptTracker(ScriptSpec(rise=2, fall=3, init_fail=True), 0.0), "-++") == "ddu"
 
@@ -246,7 +246,7 @@ def test_a_script_that_hangs_loses_no_run_by_the_time_that_it_takes_to_end(
         now = max(now, tracker.deadline()) + late
         if ScriptAction.TERMINATE in tracker.on_timer(now):
             now += late
-            tracker.on_exit(well=False)
+            tracker.on_exit(0.0, well=False)
     assert now == pytest.approx(failed_at, abs=0.5)
 
 
@@ -259,7 +259,7 @@ def test_a_script_over_its_time_fails_and_is_killed() -> None:
     assert tracker.status == FAILED
     assert tracker.on_timer(105.0) == [ScriptAction.KILL]
     assert tracker.on_timer(110.0) == [ScriptAction.SKIP]
-    tracker.on_exit(well=True)
+    tracker.on_exit(0.0, well=True)
     assert tracker.status == FAILED
     assert not tracker.running
     assert tracker.on_timer(120.0) == [ScriptAction.RUN]
@@ -271,7 +271,7 @@ def test_a_script_gets_the_time_in_which_we_stood_still_but_once() -> None:
     assert tracker.on_timer(105.0) == []
     assert tracker.deadline() == 107.0
     assert tracker.on_timer(109.0) == [ScriptAction.TERMINATE]
-    tracker.on_exit(well=True)
+    tracker.on_exit(0.0, well=True)
     assert tracker.on_timer(160.0) == [ScriptAction.RUN]
     assert tracker.on_timer(200.0) == []
     assert tracker.deadline() == 203.0
@@ -281,14 +281,14 @@ def test_a_script_that_obeys_sigterm_with_success_has_still_failed() -> None:
     tracker = ScriptTracker(ScriptSpec(), 100.0)
     tracker.on_timer(100.0)
     assert tracker.on_timer(101.0) == [ScriptAction.TERMINATE]
-    tracker.on_exit(well=True)
+    tracker.on_exit(0.0, well=True)
     assert tracker.status == FAILED
     assert tracker.on_timer(101.01) == [ScriptAction.RUN]
 
 
 def test_a_result_without_a_run_is_a_bug() -> None:
     with pytest.raises(IllegalTransitionError):
-        ScriptTracker(ScriptSpec(), 0.0).on_exit(well=True)
+        ScriptTracker(ScriptSpec(), 0.0).on_exit(0.0, well=True)
 
 
 def test_a_link_that_flaps_waits_longer_each_time() -> None:
@@ -359,4 +359,52 @@ def test_a_check_moves_to_the_whole_second_and_is_never_late_for_that(is_check, 
     for start in starts:
         assert tracker.deadline() == pytest.approx(start)
         assert tracker.on_timer(tracker.deadline()) == [ScriptAction.RUN]
-        tracker.on_exit(well=True)
+        tracker.on_exit(0.0, well=True)
+
+
+def test_a_script_is_doubted_from_a_contradicting_result_until_the_next():
+    tracker = ScriptTracker(ScriptSpec(fall=3), 0.0)
+    for results, is_doubted in (
+        ("+", False),
+        ("-", True),
+        ("+", False),
+        ("--", True),
+        ("-", False),
+    ):
+        outcomes(tracker, results)
+        assert tracker.is_doubted(tracker.deadline()) is is_doubted
+
+
+@pytest.mark.parametrize(("seconds", "doubted_after"), [(0.05, 0.0), (2.0, 1.9)])
+def test_a_recheck_runs_at_once_and_is_a_doubt_from_its_usual_end(seconds, doubted_after):
+    tracker = ScriptTracker(ScriptSpec(10), 0.0)
+    tracker.on_timer(0.0)
+    tracker.on_exit(seconds, well=True)
+    tracker.recheck()
+    assert tracker.on_timer(5.0) == [ScriptAction.RUN]
+    assert tracker.is_doubted(5.01 + doubted_after)
+    assert not doubted_after or not tracker.is_doubted(4.99 + doubted_after)
+    tracker.on_exit(8.0, well=True)
+    assert not tracker.is_doubted(20.0)
+
+
+def test_a_recheck_during_a_run_adds_one_run_after_it():
+    tracker = ScriptTracker(ScriptSpec(10), 0.0)
+    tracker.on_timer(0.0)
+    tracker.recheck()
+    for now, actions in ((1.0, [ScriptAction.RUN]), (2.0, [])):
+        tracker.on_exit(now, well=True)
+        assert tracker.on_timer(now) == actions
+
+
+@pytest.mark.parametrize("first", ["+", "-"])
+def test_a_check_that_has_never_run_impairs_until_its_first_result(first):
+    tracker = ScriptTracker(ScriptSpec(rise=3, fall=3, ends_itself=True), 0.0)
+    tracker.on_timer(0.0)
+    tracker.on_exit(0.0, well=None)
+    for track in (Track(SCRIPT), Track(SCRIPT, reverse=True)):
+        found = evaluate(100, [track], {SCRIPT: tracker.status})
+        assert (len(found.impairments), found.faults) == (1, frozenset())
+    assert evaluate(100, [Track(SCRIPT, -30)], {SCRIPT: tracker.status}).priority.total == 70
+    outcomes(tracker, first)
+    assert tracker.status == Status(well=first == "+")
