@@ -477,8 +477,8 @@ class Election:
                 peers = self._peers.compared(member, own, seat.handover, now)
                 may_resign = seat.handover is not None and seat.handover.may_resign(peers)
                 standing = Standing(own, peers, lost if member is first else "", may_resign)
-            if may_have_ended(member, standing):
-                yield out.Recheck(key)
+                if may_have_ended(member, standing):
+                    yield out.Recheck(key)
             if standing != member.standing:
                 yield Apply(key, ev.Compared(standing))
 

@@ -66,10 +66,10 @@ class SharedFailure:
         return Delay(now + MAX_DELAY, f"{names} seems to be failing here too")
 
 
-def may_have_ended(instance: Instance, new: Standing | None) -> bool:
+def may_have_ended(instance: Instance, new: Standing) -> bool:
     """Return whether *instance* is a failed master, and a peer has recovered in *new*."""
     old = instance.standing
-    if not (old and new and instance.state is State.MASTER and instance.tracking.impairments):
+    if not (old and instance.state is State.MASTER and instance.tracking.impairments):
         return False
     failed = {peer.source for peer in old.peers if peer.impaired}
     return any(peer.source in failed and not peer.impaired for peer in new.peers)
