@@ -105,13 +105,15 @@ def test_a_check_that_cannot_run_is_no_failure(site):
     one.says("connection refused")
 
 
-def test_with_init_fail_a_check_that_has_never_run_does_not_pass(site):
+@pytest.mark.parametrize("line", ["weight impaired\ninit_fail", ""])
+def test_a_check_that_has_never_run_does_not_pass_and_leaves_a_master(site, line):
     (one,) = site(text=HAPROXY)
     assert one.daemon.stop() == 0
-    without_file = "init_fail\nSSL_GET {\ncertificate /nonexistent"
-    one.daemon.file.write_text(HAPROXY.replace("HTTP_GET {", without_file))
+    text = HAPROXY.replace("HTTP_GET {", "SSL_GET {\ncertificate /nonexistent")
+    one.daemon.file.write_text(text.replace("weight impaired", line))
     one.daemon.start()
     one.says("master although it is impaired")
+    assert [track.impairs for track in one.instance().tracks] == [True]
 
 
 def test_a_reload_reads_the_authority_again(site, tmp_path):
