@@ -35,7 +35,6 @@ MODULES = {
 RECONCILER_MODULES = {
     "reconciler": "daemon.router.reconciler",
     "component": "daemon.router.base.component",
-    "checks": "daemon.ipc.checks",
 }
 OLDER_MODULES = {
     "driver": "daemon.router.driver",

@@ -12,6 +12,7 @@ from sim.election.kernel import DAEMON, index_of
 from sim.election.network import FRONT, LINKS
 from sim.election.setups import SERVICE, spec_of
 
+from lvskeeper.daemon.ipc.checks import CheckVerdict
 from lvskeeper.daemon.router.base.component import Component
 
 
@@ -155,8 +156,9 @@ class ReconcilingDaemon(Daemon):
         super().__init__(machine, context, version)
         reconciler, emit = self.code.reconciler, machine.events.append
         self._shared = shared = self.code.component.Shared(emit, self._to_supervisor, Path("/run"))
-        shared.checks.run = self._run_check
-        trackers = {"Trackers": reconciler.Trackers} if machine.setup.check else {}
+        trackers = {}
+        if machine.setup.check:
+            shared.checks.run, trackers["Trackers"] = self._run_check, reconciler.Trackers
         with mock.patch.dict(vars(reconciler), _STAND_INS, InterfaceMonitor=Interfaces, **trackers):
             self._reconciler = reconciler.Reconciler(shared)
         self._trackers = [it for it in self._reconciler.components if type(it) in trackers.values()]
@@ -187,7 +189,7 @@ class ReconcilingDaemon(Daemon):
 
         async def run():
             await self._loop.advance(seconds)
-            on_verdict(self.code.checks.CheckVerdict(0, well, "" if well else "no answer"))
+            on_verdict(CheckVerdict(0, well, "" if well else "no answer"))
 
         self._tasks = [*(task for task in self._tasks if not task.done()), self.spawn(run())]
         return 0
