@@ -125,6 +125,7 @@ class RouterRole:
         await self._send(await self._apply(message))
 
     async def _apply(self, message: Apply) -> Applied | Failed:
+        gc.collect()  # the freeze below would keep older garbage for ever
         # A new configuration creates no garbage, and a collection could delay an advert.
         gc.disable()
         spec = _SPEC_DECODER.decode(message.spec)

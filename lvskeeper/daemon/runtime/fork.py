@@ -75,6 +75,7 @@ def fork_child(
         sys.stderr.flush()
     parent_end, child_end = socket.socketpair()
     keep_private(parent_end)
+    gc.collect()  # the freeze would keep garbage for ever
     gc.freeze()
     # Signals stay blocked over the fork: a handler of the parent must not run in the child.
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, _LEFT_TO_PARENT)
