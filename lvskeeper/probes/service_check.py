@@ -105,16 +105,14 @@ class ServiceChecks:
             return ServiceVerdict(well=True)
         is_unknown, index = min(bad)
         probe, result = run.results[index]
-        reason = f"{probe}: {result.detail}"
-        if is_unknown or result.cause is None:
-            return ServiceVerdict(None if is_unknown else False, reason)
+        well, reason = None if is_unknown else False, f"{probe}: {result.detail}"
+        if result.cause is None:
+            return ServiceVerdict(well, reason)
         has_hosts = probe.smtp is not None and probe.smtp.hosts  # any of them may have refused
         refusal = (
             None if has_hosts else self._ports.refusal(result.cause, probe.address, probe.port)
         )
-        return ServiceVerdict(
-            well=False, reason=reason, diagnosis=Diagnosis(result.cause.value, refusal)
-        )
+        return ServiceVerdict(well, reason, Diagnosis(result.cause.value, refusal))
 
 
 def _overdue(limit: float, late: float) -> ProbeResult:

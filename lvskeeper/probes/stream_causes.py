@@ -30,6 +30,8 @@ def stream_cause(
 ) -> Cause | None:
     """Return the cause of *error* in *phase*; *cause* is what it means for any probe."""
     match kind, error.__cause__:
+        case _ if cause is Cause.UNUSABLE_FILE:
+            return cause
         case CheckKind.SSL, ssl.SSLEOFError() | ssl.SSLZeroReturnError():
             return Cause.HANDSHAKE_REFUSED if phase is Phase.TLS else None
         case CheckKind.SSL, ssl.SSLError() as origin:

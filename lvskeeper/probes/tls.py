@@ -10,10 +10,11 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.certificate import not_after
 from lvskeeper.core.health.spec import Phase, Tls
 from lvskeeper.kernel.system.renewed_files import RenewedFiles
-from lvskeeper.probes.errors import ProbeError, one_line
+from lvskeeper.probes.errors import EXHAUSTED, ProbeError, one_line
 
 if TYPE_CHECKING:
     from lvskeeper.probes.protocol import ProbeProtocol
@@ -266,14 +267,34 @@ def make_context(tls: Tls) -> ssl.SSLContext:
             else:
                 context.load_default_certs()
     except ssl.SSLError as error:
+        if tls.certificate and not _has_certificate(tls.certificate):
+            raise _unusable(
+                f"certificate {tls.certificate}: the file has no valid certificate"
+            ) from error
         detail = describe_tls_error(error)
         if tls.password:
             detail += "; the password may be wrong"
-        raise ProbeError(Phase.INTERNAL, f"{what}: {detail}") from error
+        raise _unusable(f"{what}: {detail}") from error
     except (OSError, ValueError) as error:
         text = error.strerror if isinstance(error, OSError) else str(error)
-        raise ProbeError(Phase.INTERNAL, f"{what}: {(text or str(error)).lower()}") from error
+        detail = f"{what}: {(text or str(error)).lower()}"
+        if isinstance(error, OSError) and error.errno in EXHAUSTED:
+            raise ProbeError(Phase.INTERNAL, detail) from error
+        raise _unusable(detail) from error
     return context
+
+
+def _has_certificate(path: str) -> bool:
+    """Try the file alone, because ``ssl`` does not say whether it or the key is invalid."""
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(path)
+    except OSError:
+        return False
+    return True
+
+
+def _unusable(detail: str) -> ProbeError:
+    return ProbeError(Phase.INTERNAL, detail, cause=Cause.UNUSABLE_FILE)
 
 
 def _set_demands(context: ssl.SSLContext, tls: Tls) -> None:

@@ -147,7 +147,9 @@ async def test_the_key_completes_a_renewal(check, good, other, tmp_path):
 
 
 @pytest.mark.parametrize("of_system", [False, True])
-async def test_renewed_authorities_are_used(check, good, other, tmp_path, monkeypatch, *, of_system):
+async def test_renewed_authorities_are_used(
+    check, good, other, tmp_path, monkeypatch, *, of_system
+):
     ca = shutil.copy(other / "ca.pem", tmp_path)
     monkeypatch.setenv("SSL_CERT_FILE", ca if of_system else "/nowhere")
     tls = Tls(verify=True, ca="" if of_system else ca)

@@ -28,6 +28,8 @@ class Cause(StrEnum):
     HTTP_VERSION = "http_version"
     OTHER_DIGEST = "other_digest"
     UNKNOWN_NAME = "unknown_name"
+    UNUSABLE_FILE = "unusable_file"
+    """The probe cannot run, because of its certificate, its key or its authorities."""
 
 
 @final

@@ -12,6 +12,7 @@ from typing import Final, assert_never, final
 
 from msgspec import Struct, field
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.vrrp.tracking.priority import UNKNOWN, Status, TrackId, TrackKind
 from lvskeeper.core.vrrp.tracking.trackers import ScriptAction, ScriptTracker
 from lvskeeper.daemon.ipc.checks import CheckVerdict
@@ -268,6 +269,8 @@ class TrackedScripts:
     def _on_verdict(self, track: _Track, verdict: CheckVerdict) -> None:
         self._forget_run(track)
         track.machine.on_exit(asyncio.get_running_loop().time(), well=verdict.well)
+        if verdict.diagnosis is not None and verdict.diagnosis.cause == Cause.UNUSABLE_FILE:
+            track.machine.forget_success()
         if verdict.well is None:
             end = ScriptEnd(error=verdict.reason)
         else:

@@ -128,6 +128,19 @@ def test_a_reload_reads_the_authority_again(site, tmp_path):
     one.says("the certificate is not accepted")
 
 
+def test_a_reload_with_an_emptied_certificate_impairs_until_that_is_repaired(site, tmp_path):
+    file, text = tmp_path / "own.pem", (tmp_path / "client.pem").read_text()
+    file.write_text(text)
+    with_files = f"SSL_GET {{\ncertificate {file}\nkey {tmp_path}/client.key"
+    (one,) = site("api", manual_file("api").replace("SSL_GET {", with_files))
+    file.write_text("")
+    one.daemon.reload()
+    one.says("master although it is impaired")
+    assert f"certificate {file}: " in one.head()
+    file.write_text(text)
+    one.says("no problem")
+
+
 def test_a_reload_starts_and_ends_the_process_and_moves_nothing(site):
     plain = (
         "vrrp_instance" + HAPROXY.partition("vrrp_instance")[2].partition("track_check")[0] + "}\n"

@@ -176,7 +176,8 @@ class ScriptTracker:
         """
         if not self._running:
             raise IllegalTransitionError("a result, but no script is running")
-        self._running, self._is_awaited, self._seconds = False, False, now - self._began
+        was_awaited, self._is_awaited = self._is_awaited, False
+        self._running, self._seconds = False, now - self._began
         is_in_time = self._spec.ends_itself or (
             self._end and self._end[1] is ScriptAction.TERMINATE
         )
@@ -185,8 +186,15 @@ class ScriptTracker:
         elif is_in_time and self._status.well is None:
             self._status = FAILED if self._spec.init_fail else IMPAIRING
         self._end = None
-        if self._is_run_owed:
+        # A recheck may have replaced the regular run by which the peer is ahead.
+        is_catching_up = was_awaited and well and self._row > 0
+        if self._is_run_owed or is_catching_up:
             self._due = -inf
+
+    def forget_success(self) -> None:
+        """Count as if it had never run, because it cannot run until an operator acts."""
+        if self._status.well:
+            self._status, self._row = IMPAIRING, 0
 
     def _count(self, *, well: bool) -> None:
         result = HEALTHY if well else FAILED
