@@ -191,12 +191,13 @@ class Election:
             seat.shared_failure.on_resignation(now)
             return
         self._changed.add(effect.key)
-        if isinstance(effect, fx.ImpairmentsChanged) and effect.key in self._router.instances:
-            seat.shared_failure.on_impairments(self._router.instances[effect.key], now)
         if isinstance(effect, fx.StateChanged):
             seat.waiting.on_change(effect, now)
-            if seat.handover is not None and effect.key in self._router.instances:
-                seat.handover.on_change(self._router.instances[effect.key], effect, now)
+        if (instance := self._router.instances.get(effect.key)) is None:
+            return  # a reload has removed it
+        seat.shared_failure.follow(instance, now)
+        if isinstance(effect, fx.StateChanged) and seat.handover is not None:
+            seat.handover.on_change(instance, effect, now)
 
     def set_orders(self, orders: Mapping[InstanceKey, Terms]) -> None:
         """Hand over exactly the instances that have *orders*."""

@@ -35,8 +35,8 @@ class SharedFailure:
         """Note an advert with priority 0."""
         self._resigned_at = now
 
-    def on_impairments(self, instance: Instance, now: float) -> None:
-        """Note that the impairments of *instance* have changed."""
+    def follow(self, instance: Instance, now: float) -> None:
+        """Note whether a tracked object impairs *instance* now."""
         was_impaired, self._is_impaired = self._is_impaired, bool(instance.tracking.impairments)
         if self._is_impaired is was_impaired:
             return

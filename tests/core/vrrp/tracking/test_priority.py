@@ -408,3 +408,14 @@ def test_a_check_that_has_never_run_impairs_until_its_first_result(first):
     assert evaluate(100, [Track(SCRIPT, -30)], {SCRIPT: tracker.status}).priority.total == 70
     outcomes(tracker, first)
     assert tracker.status == Status(well=first == "+")
+
+
+@pytest.mark.parametrize(("result", "runs"), [(True, 2), (False, 1)])
+def test_a_recheck_of_a_failed_script_is_repeated_once_if_it_succeeds(result, runs):
+    tracker = ScriptTracker(ScriptSpec(10, rise=3), 0.0)
+    outcomes(tracker, "-")
+    tracker.recheck()
+    for _ in range(runs):
+        assert tracker.on_timer(5.0) == [ScriptAction.RUN]
+        tracker.on_exit(5.0, well=result)
+    assert tracker.deadline() == 15.0
