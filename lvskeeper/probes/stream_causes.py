@@ -30,12 +30,10 @@ def stream_cause(
 ) -> Cause | None:
     """Return the cause of *error* in *phase*; *cause* is what it means for any probe."""
     match kind, error.__cause__:
-        case _ if cause is Cause.UNUSABLE_FILE:
-            return cause
         case CheckKind.SSL, ssl.SSLEOFError() | ssl.SSLZeroReturnError():
             return Cause.HANDSHAKE_REFUSED if phase is Phase.TLS else None
         case CheckKind.SSL, ssl.SSLError() as origin:
-            return _OF_OPENSSL.get(origin.reason)
+            return _OF_OPENSSL.get(origin.reason, cause)
         case CheckKind.SSL, _:
             return _INSIDE_TLS.get(cause, cause)
         case CheckKind.HTTP, _ if isinstance(error, ConnectionResetError) and phase is Phase.STATUS:
