@@ -19,7 +19,7 @@ from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.health import RealServerDown
 from lvskeeper.observe.logs.keepalived_log import lines_of
-from lvskeeper.observe.status.problem_kinds import ProblemKind
+from lvskeeper.observe.problem_kinds import ProblemKind
 
 TEXTS = {
     name: text

@@ -6,7 +6,7 @@ from typing import Final
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.doctor.findings import Finding, carried, problem, warning
 from lvskeeper.doctor.weights import weights
-from lvskeeper.observe.status.problem_kinds import TO_DOCTOR, Cost, ProblemKind
+from lvskeeper.observe.problem_kinds import TO_DOCTOR, Cost, ProblemKind
 from lvskeeper.observe.status.problem_list import OFTEN, ProblemEntry, list_problems
 from lvskeeper.observe.status.problem_text import headline
 from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot

@@ -12,10 +12,8 @@ from lvskeeper.probes.sockets import endpoint, family_of
 from lvskeeper.units import Address, format_address
 
 READ_INTERVAL: Final = 3.0
-"""Seconds for which a list of sockets is used again, because the kernel is slow to make one."""
+"""Seconds for which a list of sockets is used again, because many checks may fail at once."""
 _READERS: Final = {Cause.TCP_REFUSED: tcp_listeners, Cause.UDP_REFUSED: udp_listeners}
-_MAPPED: Final = bytes(10) + b"\xff\xff"
-"""The prefix of an IPv4 address on an IPv6 socket, as Java has them."""
 
 
 @final
@@ -33,7 +31,7 @@ class LocalPorts:
         if monotonic() - read_at > READ_INTERVAL:
             ports = {}
             for found, number in _READERS[cause]():
-                ports.setdefault(number, set()).add(Address(found.removeprefix(_MAPPED)))
+                ports.setdefault(number, set()).add(found)
             self._read[cause] = monotonic(), ports
         listeners = sorted(ports.get(port, ()), key=lambda found: (len(found), found))
         return Refusal(format_address(address), port, tuple(map(format_address, listeners)))

@@ -105,7 +105,7 @@ def _print(view: ReloadView, *, refused: bool, waits: bool) -> None:
 
 def _print_outages(client: Client) -> None:
     """Print what stops clients or scrapes besides real servers, whatever has caused it."""
-    from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
+    from lvskeeper.observe.problem_kinds import Cost, ProblemKind
     from lvskeeper.observe.status.problem_list import list_problems
     from lvskeeper.observe.status.problem_text import problem_lines
 

@@ -87,7 +87,7 @@ def _duration(text: str) -> float:
 
 
 def _kind(text: str) -> str:
-    from lvskeeper.observe.status.problem_kinds import ProblemKind
+    from lvskeeper.observe.problem_kinds import ProblemKind
     from lvskeeper.observe.status.readiness import HANDED_OVER
 
     if text not in (labels := [HANDED_OVER, *(kind.label for kind in ProblemKind)]):

@@ -21,6 +21,7 @@ from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.errors import ExitStatus
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import parse_address
 
@@ -105,7 +106,12 @@ def load_file(
         codes=tuple(found.code.number for found in (*loaded.errors, *loaded.warnings)),
         hints={str(found): found.hint for found in (*loaded.errors, *loaded.warnings)},
         mistakes=tuple(
-            ProblemView(f"{found.span}: {found.message}", found.hint, found.code.number)
+            ProblemView.of(
+                ProblemKind.FILE_MISTAKE,
+                f"{found.span}: {found.message}",
+                found.hint,
+                found.code.number,
+            )
             for found in loaded.warnings
             if found.harms
         ),
@@ -127,7 +133,10 @@ def load_file(
                 findings,
                 warnings=(*added, *findings.warnings),
                 codes=(code,) * len(reasons) + findings.codes,
-                mistakes=(*(ProblemView(why, part=code) for why in reasons), *findings.mistakes),
+                mistakes=(
+                    *(ProblemView.of(ProblemKind.FILE_MISTAKE, why, part=code) for why in reasons),
+                    *findings.mistakes,
+                ),
             )
     result = _with_specs(findings, config, options, own, last)
     return replace(result, fingerprint=loaded.fingerprint) if result.control.cluster else result

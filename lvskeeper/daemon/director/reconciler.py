@@ -81,6 +81,7 @@ from lvskeeper.kernel.system.sysctls import TIME_WAIT, read_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_duration
@@ -392,7 +393,10 @@ class Reconciler:
             *self.vips.problems(),
             *(problem for component in self.components for problem in component.problems()),
             *self.retrying.failures,
-            *(ProblemView(event.message, event.hint, of_file=True) for event in self._unread),
+            *(
+                ProblemView.of(ProblemKind.FILE_UNUSABLE, event.message, event.hint)
+                for event in self._unread
+            ),
         )
         return tuple(dict.fromkeys(found))  # one cause may stop several jobs
 

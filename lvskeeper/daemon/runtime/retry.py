@@ -46,6 +46,8 @@ class Retrying:
         return result
 
     def _report(self, what: Hashable, error: OperatorError) -> None:
-        failure = ProblemView(error.message, error.hint, of_file=isinstance(error, NotStoredError))
+        is_file = isinstance(error, NotStoredError)
+        kind = ProblemKind.FILE_UNUSABLE if is_file else ProblemKind.KERNEL_REFUSES
+        failure = ProblemView.of(kind, error.message, error.hint)
         if self._problems.update(what, {"failure": failure}):
             self._emit(events.UpkeepFailed(error.message, error.hint))

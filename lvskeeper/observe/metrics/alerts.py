@@ -8,7 +8,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
+from lvskeeper.observe.problem_kinds import Cost, ProblemKind
 
 
 def _unnamed(*, is_harmless: bool) -> str:

@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from lvskeeper.observe.metrics.metric import Facts, Metric, Sample
-from lvskeeper.observe.status.problem_kinds import ProblemKind
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 
 

@@ -11,28 +11,17 @@ from msgspec.structs import replace
 from lvskeeper.core.resources.resource import Phase
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.events.health import ChecksLate
+from lvskeeper.observe.problem_kinds import ELSEWHERE, Cost
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.causes import causes
 from lvskeeper.observe.status.check_advice import check_advice
 from lvskeeper.observe.status.kernel_state import Misplaced, misplaced_addresses
 from lvskeeper.observe.status.override_text import in_words as override_in_words
 from lvskeeper.observe.status.peers import peer_roles
-from lvskeeper.observe.status.problem_kinds import ELSEWHERE, Cost
-from lvskeeper.observe.status.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text_nodes import describe
 from lvskeeper.observe.status.text_table import count, format_age, in_words
-from lvskeeper.observe.views.director import (
-    ADVERTS,
-    BLOCKED,
-    LIPS,
-    NOTIFY,
-    REJECTED,
-    SILENT_LINK,
-    IpvsProcessView,
-    ProblemView,
-    ServerView,
-    VirtualView,
-)
+from lvskeeper.observe.views.director import IpvsProcessView, ProblemView, ServerView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterSummary
 from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.router import InstanceView, TrackView
@@ -52,14 +41,6 @@ _NOT_UP: Final = {
     "down": (Kind.SERVICE_DOWN, "is down"),
     "sorry": (Kind.SERVICE_DOWN, "has only its sorry server"),
     "weak": (Kind.QUORUM_LOST, "has lost its quorum"),
-}
-_BY_KEYWORD: Final = {
-    SILENT_LINK: Kind.SILENT_LINK,
-    ADVERTS: Kind.ADVERTS_MISSING,
-    LIPS: Kind.LIPS_REFUSED,
-    NOTIFY: Kind.NOTIFY_FAILED,
-    REJECTED: Kind.ADVERTS_REJECTED,
-    BLOCKED: Kind.ADVERTS_BLOCKED,
 }
 _SYMPTOMS: Final = frozenset({Kind.TWO_MASTERS, Kind.ADDRESS_CLAIMED, Kind.ADVERTS_MISSING})
 _CAUSES: Final = (Kind.ADVERTS_REJECTED, Kind.PEER_FIREWALL, Kind.ADVERTS_BLOCKED)
@@ -89,6 +70,8 @@ class ProblemEntry(Struct, frozen=True):
     """Whether the clients that it would stop go to another director."""
     is_ordered: bool = False
     """Whether an operator has asked for it."""
+    detail: str = ""
+    """The text without its heading, for a problem that this one causes."""
 
     @property
     def cost(self) -> Cost:
@@ -128,8 +111,7 @@ def _with_causes(problems: list[ProblemEntry]) -> Iterator[ProblemEntry]:
             yield replace(problem, remedy=cause.step)
         elif problem.kind is not Kind.ADVERTS_MISSING:  # they do arrive
             text = f"instance {problem.subject} has two masters"
-            why = cause.text.removeprefix(f"{REJECTED}: ")
-            yield replace(problem, text=text, cause=why, remedy=cause.step)
+            yield replace(problem, text=text, cause=cause.detail, remedy=cause.step)
 
 
 def _problems(snapshot: Snapshot) -> Iterator[ProblemEntry]:
@@ -325,9 +307,7 @@ def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
 
 
 def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
-    kind = Kind.FILE_UNUSABLE if refusal.of_file else Kind.KERNEL_REFUSES
-    if refusal.keyword:
-        kind = _BY_KEYWORD.get(refusal.keyword, Kind.FEATURE_FAILS)
+    kind = refusal.known_kind
     affects: list[str] = []
     if snapshot.director and refusal in snapshot.director.refusals:
         affects += (
@@ -335,7 +315,7 @@ def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
             for virtual in snapshot.director.virtual_servers
             if refusal.part in {"", virtual.pool, *virtual.addresses}
             or (
-                refusal.keyword == LIPS
+                kind is Kind.LIPS_REFUSED
                 and any(server.name == refusal.part for server in virtual.servers)
             )
         )
@@ -343,7 +323,9 @@ def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
         affects += (instance.name for instance in snapshot.router.instances if instance.fault_kinds)
     text = f"{refusal.heading} {refusal.text}"
     subject = refusal.part or refusal.keyword
-    return ProblemEntry(kind, subject, text, remedy=refusal.hint, affects=tuple(affects))
+    return ProblemEntry(
+        kind, subject, text, remedy=refusal.hint, affects=tuple(affects), detail=refusal.text
+    )
 
 
 def _holders(virtual: VirtualView, snapshot: Snapshot) -> list[InstanceView]:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
+from lvskeeper.observe.problem_kinds import Cost, ProblemKind
 from lvskeeper.observe.status.problem_list import ProblemEntry, has_withdrawn
 from lvskeeper.observe.status.text_table import count, format_age
 from lvskeeper.observe.views.director import VirtualView

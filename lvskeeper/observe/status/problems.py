@@ -5,6 +5,7 @@ from typing import TypeAlias, assert_never
 from lvskeeper.observe.events.catalogue import SysctlWrong, UpkeepFailed
 from lvskeeper.observe.events.vips import VipRefused
 from lvskeeper.observe.events.vrrp import SchedulingFailed
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 
 ProblemEvent: TypeAlias = UpkeepFailed | SysctlWrong | VipRefused | SchedulingFailed | ProblemView
@@ -16,13 +17,15 @@ def view_problem(event: ProblemEvent) -> ProblemView:
         case ProblemView():
             return event
         case UpkeepFailed(message=message, hint=hint):
-            return ProblemView(message, hint)
+            return ProblemView.of(ProblemKind.KERNEL_REFUSES, message, hint)
         case SysctlWrong(sysctl=name, value=value, wanted=wanted, consequence=consequence):
             text = f"{name} is {value}, not {wanted}: {consequence}"
-            return ProblemView(text, f"sysctl -w {name}={wanted}")
+            return ProblemView.of(ProblemKind.KERNEL_REFUSES, text, f"sysctl -w {name}={wanted}")
         case VipRefused(instance=instance, what=what, reason=reason, hint=hint):
-            return ProblemView(f"{what}: {reason}", hint, instance)
+            return ProblemView.of(ProblemKind.KERNEL_REFUSES, f"{what}: {reason}", hint, instance)
         case SchedulingFailed(what=what, reason=reason):
-            return ProblemView(f"the router process runs without {what}: {reason}")
+            return ProblemView.of(
+                ProblemKind.KERNEL_REFUSES, f"the router process runs without {what}: {reason}"
+            )
         case _:
             assert_never(event)

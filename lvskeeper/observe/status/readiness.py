@@ -3,8 +3,7 @@
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from lvskeeper.observe.status.problem_kinds import Cost
-from lvskeeper.observe.status.problem_kinds import ProblemKind as Kind
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.served import served_instances
 from lvskeeper.observe.views.director import IpvsProcessView
@@ -12,19 +11,13 @@ from lvskeeper.observe.views.snapshot import Snapshot
 
 HANDED_OVER: Final = "handed_over"
 """No kind of problem, but it can be ignored like one."""
-_NO_OBSTACLES: Final = frozenset({
-    Kind.SERVER_DOWN, Kind.SERVER_SUSPECT, Kind.NO_SPARE, Kind.SYN_FLOOD, Kind.SERVICE_IN_DOUBT,
-    Kind.PEER_SILENT, Kind.PEER_UNFIT, Kind.NODES_DIFFER, Kind.FILE_MISTAKE,
-})  # fmt: skip
-"""Problems of other machines, or with which this director serves as well as its peer."""
 
 
 def obstacles(snapshot: Snapshot, ignored: Collection[str] = ()) -> Iterator[str]:
     """Yield why the director is not ready, apart from the *ignored* kinds of problems."""
     for problem in list_problems(snapshot):
         kind = problem.kind
-        is_harmless = kind in _NO_OBSTACLES or kind.cost is Cost.NONE or problem.is_ordered
-        if not (is_harmless or kind.label in ignored):
+        if kind.stops_ready and not (problem.is_ordered or kind.label in ignored):
             yield f"{': '.join(filter(None, (problem.text, problem.cause)))} [{kind.label}]"
     router, director = snapshot.router, snapshot.director
     instances = router.instances if router else ()

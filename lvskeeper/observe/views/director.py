@@ -12,18 +12,26 @@ from msgspec import Struct
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.causes import Diagnosis
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.access import AccessView
 
 STALE_TIMEOUT: Final = 5.0
 """Seconds after which a view counts as outdated."""
-SILENT_LINK, ADVERTS, NOTIFY, LIPS = "silent link", "adverts", "notify", "LIPs"
-REJECTED, BLOCKED = "rejected adverts", "blocked adverts"
-"""Values of :attr:`ProblemView.keyword` that have their own kind of problem."""
+LIPS: Final = "LIPs"
+_KEYWORDS: Final = {
+    ProblemKind.SILENT_LINK: "silent link",
+    ProblemKind.ADVERTS_MISSING: "adverts",
+    ProblemKind.NOTIFY_FAILED: "notify",
+    ProblemKind.LIPS_REFUSED: LIPS,
+    ProblemKind.ADVERTS_REJECTED: "rejected adverts",
+    ProblemKind.ADVERTS_BLOCKED: "blocked adverts",
+}
+"""The :attr:`ProblemView.keyword` of some kinds, by which older versions know them."""
 
 
 @final
 class ProblemView(Struct, frozen=True):
-    """Something that lvskeeper has failed to set up in the kernel, and keeps retrying."""
+    """A problem that a process of the daemon knows. Make it with :meth:`of`."""
 
     text: str
     """What is missing, and why."""
@@ -34,6 +42,26 @@ class ProblemView(Struct, frozen=True):
     """Whether a file causes the problem, rather than the kernel."""
     keyword: str = ""
     """The keyword or the subject that does not work, although the kernel has refused nothing."""
+    kind: str = ""
+    """The label of its kind; empty from an older version."""
+
+    @classmethod
+    def of(
+        cls, kind: ProblemKind, text: str, hint: str = "", part: str = "", *, keyword: str = ""
+    ) -> "ProblemView":
+        """Return a problem of *kind*."""
+        of_file = kind is ProblemKind.FILE_UNUSABLE
+        return cls(text, hint, part, of_file, keyword or _KEYWORDS.get(kind, ""), kind.label)
+
+    @property
+    def known_kind(self) -> ProblemKind:
+        """Its kind, or the nearest one if another version has made it."""
+        if kind := ProblemKind.__members__.get(self.kind.upper()):
+            return kind
+        if self.keyword:
+            kinds = (kind for kind, keyword in _KEYWORDS.items() if keyword == self.keyword)
+            return next(kinds, ProblemKind.FEATURE_FAILS)
+        return ProblemKind.FILE_UNUSABLE if self.of_file else ProblemKind.KERNEL_REFUSES
 
     @property
     def heading(self) -> str:

@@ -42,7 +42,7 @@ SHOWN: Final = {
     "received lost refused errors overruns ipvs copy_after too_young",
     "HandoverView": "age by reason",
     "BlockingRule": "program chain rule effect services command adverts_of",
-    "ProblemView": "text hint part of_file keyword",
+    "ProblemView": "text hint part of_file keyword kind",
     "AccessView": "refused denials",
     "RefusedView": "virtual_server rules packets busiest last_age wave_age",
     "DenialView": "network age seconds_left by reason",

@@ -6,7 +6,7 @@ import pytest
 from support.networks.site_of_clients import FRONT, OUTSIDE, Service, Site, address
 from support.waiting import wait_until
 
-from lvskeeper.observe.status.problem_kinds import ProblemKind
+from lvskeeper.observe.problem_kinds import ProblemKind
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
 

@@ -12,7 +12,7 @@ from support.waiting import wait_until
 
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.metrics.dashboards import RULES
-from lvskeeper.observe.status.problem_kinds import ProblemKind
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = pytest.mark.root

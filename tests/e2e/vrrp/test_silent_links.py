@@ -10,7 +10,7 @@ from support.vrrp.lan import HAS_KEEPALIVED, Keepalived
 from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.machine.timers import master_down_time
-from lvskeeper.observe.status.problem_kinds import ProblemKind
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = pytest.mark.root

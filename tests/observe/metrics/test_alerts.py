@@ -15,7 +15,7 @@ from lvskeeper.observe.metrics.alerts import ALERTS, Alert
 from lvskeeper.observe.metrics.dashboards import RULES
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
-from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
+from lvskeeper.observe.problem_kinds import Cost, ProblemKind
 
 pytestmark = pytest.mark.skipif(
     shutil.which("promtool") is None, reason="no promtool here: apt-get install prometheus"

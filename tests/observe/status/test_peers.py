@@ -10,10 +10,10 @@ from lvskeeper.doctor.daemon import running
 from lvskeeper.observe.page.history import History
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
-from lvskeeper.observe.status.problem_kinds import ProblemKind
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_status
-from lvskeeper.observe.views.director import REJECTED, ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.public import public
 
 
@@ -47,7 +47,7 @@ def test_a_master_that_is_not_joined_says_what_it_cannot_know():
 
 @pytest.mark.parametrize("kind", [ProblemKind.TWO_MASTERS, ProblemKind.ADDRESS_CLAIMED], ids=str)
 def test_rejected_adverts_are_not_called_missing(kind):
-    rejected = ProblemView("wrong password", "Use one password.", "one", keyword=REJECTED)
+    rejected = ProblemView("wrong password", "Use one password.", "one", keyword="rejected adverts")
     snapshot = made.with_router(made.cases()[kind], refusals=(rejected,))
     first = list_problems(snapshot)[0]
     assert (first.kind, first.cause, first.step) == (kind, rejected.text, rejected.hint)

@@ -19,7 +19,7 @@ from lvskeeper.observe.metrics.metric import Facts
 from lvskeeper.observe.page.history import History
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
-from lvskeeper.observe.status.problem_kinds import Cost, ProblemKind
+from lvskeeper.observe.problem_kinds import Cost, ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import MAX_PROBLEMS, briefly, problem_lines
 from lvskeeper.observe.status.text import SECTIONS, render_status

@@ -10,8 +10,8 @@ from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
-from lvskeeper.observe.status.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.views import director as ipvs
 from lvskeeper.observe.views.nodes import ClusterSummary, DifferenceView, NodeInstance, NodeSummary
 from lvskeeper.observe.views.router import BfdSessionView, BfdView, LinkView, ResourceView
@@ -122,9 +122,7 @@ def with_silent_link(snapshot, interface="eth0"):
     return with_router(
         snapshot,
         links=(LinkView(interface, works=True, silent_peers=("lb2",), answer_age=0.1),),
-        refusals=(
-            ipvs.ProblemView(f"{interface} of lb2", part=interface, keyword=ipvs.SILENT_LINK),
-        ),
+        refusals=(ipvs.ProblemView.of(Kind.SILENT_LINK, f"{interface} of lb2", part=interface),),
     )
 
 
@@ -152,8 +150,8 @@ def cases():
     silent = Problem("timed_out", "the IPVS process does not answer", role="director")
     difference = DifferenceView(1, SERVERS[0], {"up": ("lb1",), "down": ("lb2",)}, 90)
 
-    def refusal(**more):
-        return (ipvs.ProblemView("something fails", "Repair it.", **more),)
+    def refusal(kind, **more):
+        return (ipvs.ProblemView.of(kind, "something fails", "Repair it.", **more),)
 
     return {
         Kind.PROCESS_SILENT: replace(master, director=None, problems=(silent,)),
@@ -163,34 +161,34 @@ def cases():
         Kind.ADDRESS_CLAIMED: with_instance(master, claims=("192.0.2.100 at MAC 2:0:0:0:0:1",)),
         Kind.TWO_MASTERS: after(rival_stays),
         Kind.ADVERTS_REJECTED: with_router(
-            master, refusals=refusal(part="one", keyword=ipvs.REJECTED)
+            master, refusals=refusal(Kind.ADVERTS_REJECTED, part="one")
         ),
         Kind.ADVERTS_BLOCKED: with_router(
-            master, refusals=refusal(part="one", keyword=ipvs.BLOCKED)
+            master, refusals=refusal(Kind.ADVERTS_BLOCKED, part="one")
         ),
         Kind.PEER_FIREWALL: replace(master, peers_blocked=(replace(rule, adverts_of=("eth0", 4)),)),
         Kind.ADDRESSES_DIFFER: with_instance(backup, lacks=("192.0.2.102",)),
         Kind.PEER_UNFIT: with_peer(master, "FAULT", faults=("script failed (chk)",)),
-        Kind.FILE_MISTAKE: with_daemon(master, mistakes=refusal(part="LK0443")),
+        Kind.FILE_MISTAKE: with_daemon(master, mistakes=refusal(Kind.FILE_MISTAKE, part="LK0443")),
         Kind.UNHEALTHY_MASTER: after(script_fails, text=IMPAIRING),
         Kind.INSTANCE_FAULT: after(link_fails),
         Kind.INSTANCE_IMPAIRED: after(follows, script_fails, text=IMPAIRING),
         Kind.TRACKER_FAILS: with_instance(lowered, tracks=(replace(track, failure="status 1"),)),
         Kind.TAKEOVER_HELD: with_instance(backup, restrained="its checks cannot run"),
-        Kind.NOTIFY_FAILED: with_router(master, refusals=refusal(part="one", keyword=ipvs.NOTIFY)),
+        Kind.NOTIFY_FAILED: with_router(master, refusals=refusal(Kind.NOTIFY_FAILED, part="one")),
         Kind.RESOURCE_FAILS: with_resource(master, "starting", 2, "start: exit status 1"),
         Kind.RESOURCE_STAYS: with_resource(backup, "stopping", 2, "stop: exit status 1"),
         Kind.RESOURCE_GAVE_WAY: with_resource(backup, "stopped", 0, gave_way=True),
         Kind.SILENT_LINK: with_silent_link(master),
         Kind.ADVERTS_MISSING: with_router(
             with_instance(backup, lacks_adverts=True),
-            refusals=refusal(part="one", keyword=ipvs.ADVERTS),
+            refusals=refusal(Kind.ADVERTS_MISSING, part="one"),
         ),
         Kind.BFD_DOWN: replace(master, bfd=BfdView(master.daemon.taken, (session,))),
         Kind.FIREWALL: with_addresses(with_director(master, blocking=(rule,)), *VIPS),
         Kind.SERVICE_DOWN: after(all_servers_fail),
         Kind.SERVICE_SILENT: with_service(master, silent=True),
-        Kind.LIPS_REFUSED: with_director(master, refusals=refusal(keyword=ipvs.LIPS)),
+        Kind.LIPS_REFUSED: with_director(master, refusals=refusal(Kind.LIPS_REFUSED)),
         Kind.QUORUM_LOST: with_service(master, quorum=False),
         Kind.SERVICE_IN_DOUBT: with_server(master, silent="it sends no reply"),
         Kind.SYN_FLOOD: with_service(
@@ -205,9 +203,11 @@ def cases():
         Kind.PORTS_RUN_OUT: with_director(master, pools=(pool,)),
         Kind.CONNTRACK_FULL: with_director(master, conntrack_entries=9, conntrack_limit=10),
         Kind.SYNC_CUTS: with_director(master, state_sync=sync),
-        Kind.KERNEL_REFUSES: with_director(master, refusals=refusal()),
-        Kind.FEATURE_FAILS: with_director(master, refusals=refusal(keyword="toa")),
-        Kind.FILE_UNUSABLE: with_director(master, refusals=refusal(of_file=True)),
+        Kind.KERNEL_REFUSES: with_director(master, refusals=refusal(Kind.KERNEL_REFUSES)),
+        Kind.FEATURE_FAILS: with_director(
+            master, refusals=refusal(Kind.FEATURE_FAILS, keyword="toa")
+        ),
+        Kind.FILE_UNUSABLE: with_director(master, refusals=refusal(Kind.FILE_UNUSABLE)),
         Kind.PEER_SILENT: replace(master, cluster=ClusterSummary({"lb2": False}, (), "lb1")),
         Kind.NODES_DIFFER: replace(
             master, cluster=ClusterSummary({"lb2": True}, (difference,), "lb1")

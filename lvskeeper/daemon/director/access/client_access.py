@@ -31,6 +31,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import NotStoredError, OperatorError
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.access import AccessView, DenialView, DenyResult
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.typing_compat import override
@@ -73,7 +74,7 @@ class ClientAccess(Component):
             self.denials = load_denials(folder, time.time())
         except OperatorError as error:
             self._emit(UpkeepFailed(error.message, error.hint))
-            self._lost = [ProblemView(error.message, error.hint, of_file=True)]
+            self._lost = [ProblemView.of(ProblemKind.FILE_UNUSABLE, error.message, error.hint)]
         self._holding = {order.network: order for order in self.denials.holding(time.time())}
         """The orders that are in the table."""
         self._polled = time.time()

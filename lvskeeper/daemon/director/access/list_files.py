@@ -12,6 +12,7 @@ from lvskeeper.core.access.spec import Networks
 from lvskeeper.daemon.runtime.saved_file import save_state
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.observe.events.access import ListUnusable
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 
 NAME: Final = "lists.json"
@@ -57,8 +58,8 @@ class ListFiles:
         for name, unread in list(self._unread.items()):
             without = "refuses its clients" if _is_allow(name) else "is left out"
             effect = "uses its last good copy" if name in self._copies else without
-            yield ProblemView(
-                f"`{name}` {effect}: {unread.reason}", ListUnusable.CURE, of_file=True
+            yield ProblemView.of(
+                ProblemKind.FILE_UNUSABLE, f"`{name}` {effect}: {unread.reason}", ListUnusable.CURE
             )
 
     def poll(self) -> list[str]:

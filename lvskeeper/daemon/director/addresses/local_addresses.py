@@ -23,6 +23,7 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address, format_address, format_duration
 
@@ -82,7 +83,9 @@ class LocalAddresses:
         for change in rejected:
             event = _refused(change)
             text = f"local address {event.address} on {event.device}: {event.reason}"
-            yield ProblemView(text, part=groups.get(change.address, ""))
+            yield ProblemView.of(
+                ProblemKind.KERNEL_REFUSES, text, part=groups.get(change.address, "")
+            )
 
     async def add(self, pools: Iterable[PoolSpec]) -> None:
         """Add the LIPs of *pools* that name a device, unless they exist.

@@ -24,6 +24,7 @@ from lvskeeper.kernel.system.namespace import ipvs_is_separate
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_address
 
@@ -75,7 +76,9 @@ class VipPlacement:
         """Yield the changes that the kernel rejects."""
         for change in self._owned.rejected:
             address = format_address(change.address)
-            yield ProblemView(f"{change}: {change.reason}", change.hint, part=address)
+            yield ProblemView.of(
+                ProblemKind.KERNEL_REFUSES, f"{change}: {change.reason}", change.hint, part=address
+            )
 
     async def prepare(self, spec: DirectorSpec) -> None:
         """Read the addresses of this host if *spec* needs them. Raises :class:`OperatorError`."""

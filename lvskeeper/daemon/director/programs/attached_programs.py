@@ -36,6 +36,7 @@ from lvskeeper.kernel.netlink.tc_codec import SIDES
 from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
@@ -172,7 +173,7 @@ class AttachedPrograms(Component, Generic[P]):
     def problems(self) -> Iterator[ProblemView]:
         if self._problem is not None:
             text = f"`{self._object.keyword}` does not work: {self._problem.message}"
-            yield ProblemView(text, self._problem.hint)
+            yield ProblemView.of(ProblemKind.KERNEL_REFUSES, text, self._problem.hint)
         yield from self._retrying.failures
 
     @override

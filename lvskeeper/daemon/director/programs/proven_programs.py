@@ -13,6 +13,7 @@ from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import programs as events
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
@@ -21,7 +22,8 @@ from lvskeeper.units import Address
 POLL_INTERVAL: Final = 1.0
 MAX_POLL_INTERVAL: Final = 2.0
 """Longest time between two polls, in seconds, when thousands of servers make them slow."""
-_OTHER_WAY: Final = ProblemView(
+_OTHER_WAY: Final = ProblemView.of(
+    ProblemKind.FEATURE_FAILS,
     "their packets use other devices than the route to the server names",
     "Look for policy routing, IPsec, or replies that arrive elsewhere; `lvskeeper trace` shows it.",
 )
@@ -108,16 +110,23 @@ class ProvenPrograms(AttachedPrograms[P]):
 
     def _cause(self, server: DestKey) -> ProblemView:
         if self._problem is not None:
-            return ProblemView(self._problem.message, self._problem.hint)
+            return ProblemView.of(
+                ProblemKind.FEATURE_FAILS, self._problem.message, self._problem.hint
+            )
         ways = self._ways.get(server.address, frozenset())
         found = (obstacle for obstacle in self._obstacles if obstacle.device in ways)
-        return next((ProblemView(first.text, first.hint) for first in found), _OTHER_WAY)
+        return next(
+            (ProblemView.of(ProblemKind.FEATURE_FAILS, first.text, first.hint) for first in found),
+            _OTHER_WAY,
+        )
 
     def _failures(self) -> Iterator[ProblemView]:
         for cause in dict.fromkeys(self._failing.values()):
             servers = sorted(str(key) for key, found in self._failing.items() if found == cause)
             text = f"connections to {in_words(servers)} {self.LOSS}: {cause.text}"
-            yield ProblemView(text, cause.hint, keyword=self._object.keyword)
+            yield ProblemView.of(
+                ProblemKind.FEATURE_FAILS, text, cause.hint, keyword=self._object.keyword
+            )
 
 
 def _counts(table: TableReader, name: str) -> dict[DestKey, int]:

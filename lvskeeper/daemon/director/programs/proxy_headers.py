@@ -24,6 +24,7 @@ from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.proxy_protocol import ProxyPrograms
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.observe.events import programs as events
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 from lvskeeper.typing_compat import override
@@ -31,7 +32,8 @@ from lvskeeper.typing_compat import override
 MAX_CONCURRENT_PROBES: Final = 32
 """Servers that are examined at a time."""
 
-ON_DIRECTOR: Final = ProblemView(
+ON_DIRECTOR: Final = ProblemView.of(
+    ProblemKind.FEATURE_FAILS,
     "the server is this machine, so its packets pass no device",
     "Remove proxy_protocol there: such a server sees the client's address anyway.",
 )

@@ -24,6 +24,7 @@ from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
 from lvskeeper.kernel.netlink.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.run_once import run_checks
 from lvskeeper.typing_compat import override
@@ -121,7 +122,9 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
                 self._on_way_changed()
             else:
                 text = f"checks go to the servers' own addresses: {obstacle.text}"
-                hidden = ProblemView(text, obstacle.hint, keyword=self._object.keyword)
+                hidden = ProblemView.of(
+                    ProblemKind.FEATURE_FAILS, text, obstacle.hint, keyword=self._object.keyword
+                )
         if hidden != self._hidden:
             self._hidden, keyword = hidden, self._object.keyword
             self._emit(

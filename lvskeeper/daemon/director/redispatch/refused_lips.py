@@ -18,8 +18,9 @@ from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, Virtua
 from lvskeeper.kernel.conntrack.unanswered import unanswered_syns
 from lvskeeper.kernel.netlink.rtnetlink import own_addresses
 from lvskeeper.observe.events.health import LipsCleared, LipsRefused
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import LIPS, ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.from_lips import MAX_CONCURRENT_SERVERS, answers_director, failing_lips
 from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_address
@@ -61,11 +62,11 @@ def refusals_of(verdicts: Mapping[DestKey, Mapping[Address, str]]) -> Iterator[P
         if refused:
             servers.setdefault(_in_words(refused), []).append(str(server))
     for (lips, error), names in servers.items():
-        yield ProblemView(
+        yield ProblemView.of(
+            ProblemKind.LIPS_REFUSED,
             f"the director reaches {in_words(names)} from its own address, but not from {lips}: "
             f"{error}",
             LipsRefused.CURE,
-            keyword=LIPS,
         )
 
 

@@ -15,6 +15,7 @@ from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK, Link
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 
 _MAC_SIZE: Final = 6
@@ -42,7 +43,9 @@ class XdpAnswers:
         """Yield what keeps XDP from helping in the present flood."""
         for event in self._problems.current:
             text = f"nftables answers a SYN flood without XDP: {event.reason}"
-            yield ProblemView(text, "`syn_proxy_xdp no` does without it")
+            yield ProblemView.of(
+                ProblemKind.KERNEL_REFUSES, text, "`syn_proxy_xdp no` does without it"
+            )
 
     async def load(self, now: float) -> None:
         """Load the program for a flood; after a failure, try again only once a minute."""

@@ -24,6 +24,7 @@ from lvskeeper.kernel.ipvs.sync_socket import SyncSocket, target_of
 from lvskeeper.kernel.netlink.rtnetlink import index_of
 from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import vrrp as events
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
 
@@ -168,13 +169,15 @@ class IpvsSync(Component):
     @override
     def problems(self) -> Iterator[ProblemView]:
         if self._link is not None and self._link.is_partial:
-            yield ProblemView(
+            yield ProblemView.of(
+                ProblemKind.FEATURE_FAILS,
                 "the peer may lack idle connections of IPVS: listing them took too long",
                 "Each gets there with its next packet. Linux 6.14 lists them faster.",
                 keyword="state_sync",
             )
         if self._serves_without_sending():
-            yield ProblemView(
+            yield ProblemView.of(
+                ProblemKind.FEATURE_FAILS,
                 "a move would cut the connections that only IPVS knows: the sync daemon follows an "
                 "instance of which this director is not master",
                 "Give `lvs_sync_daemon` its present `id` and no instance, so that it runs in both "

@@ -8,6 +8,7 @@ from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.netlink.rtnetlink_codec import IFA_F_NODAD, PresentAddress
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address, is_link_local
 
@@ -85,7 +86,9 @@ def why_kept(held: HeldAddress) -> ProblemView:
         f"{held.text} is the only address of {held.device}, and lvskeeper has not added it, "
         "so it stays there until this director has been master"
     )
-    return ProblemView(text, _HINT.format(held), keyword="virtual_ipaddress")
+    return ProblemView.of(
+        ProblemKind.FEATURE_FAILS, text, _HINT.format(held), keyword="virtual_ipaddress"
+    )
 
 
 def ahead_of_own(

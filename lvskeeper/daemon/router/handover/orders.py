@@ -21,6 +21,7 @@ from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events import operator as events
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import (
     HandedInstance,
@@ -212,7 +213,9 @@ class HandoverOrders(Component):
             self._file.save(form=FORM, orders=self._orders)
         except OperatorError as error:
             text = f"a restart would not keep the last order: {error.message}"
-            self._problem = ProblemView(text, error.hint, keyword="handover")
+            self._problem = ProblemView.of(
+                ProblemKind.FEATURE_FAILS, text, error.hint, keyword="handover"
+            )
         else:
             self._problem = None
 

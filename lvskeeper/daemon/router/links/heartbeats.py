@@ -20,6 +20,7 @@ from lvskeeper.daemon.router.links.transport import Transport
 from lvskeeper.daemon.runtime.cluster_token import read_token
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
 from lvskeeper.errors import OperatorError
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address
 
@@ -77,7 +78,9 @@ class Heartbeats:
             self._token = read_token(self._config.token_file)
             self._transport.open()
         except OperatorError as error:
-            self.problem = ProblemView(error.message, error.hint, keyword=KEYWORD)
+            self.problem = ProblemView.of(
+                ProblemKind.FEATURE_FAILS, error.message, error.hint, keyword=KEYWORD
+            )
         else:
             self.problem = None
 

@@ -5,7 +5,8 @@ from typing import Final, final
 
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.kernel.network.link_kinds import port_problem
-from lvskeeper.observe.views.director import BLOCKED, ProblemView
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.typing_compat import override
 
 
@@ -22,4 +23,4 @@ class Ports(Component):
         for key, runtime in self._instances.runtimes.items():
             link = self._links.link(key.interface)
             if link and (found := port_problem(link, self._links.name(link.bridge))):
-                yield ProblemView(*found, runtime.name, keyword=BLOCKED)
+                yield ProblemView.of(ProblemKind.ADVERTS_BLOCKED, *found, runtime.name)

@@ -13,8 +13,9 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events import links as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import ADVERTS, SILENT_LINK, ProblemView
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import InstanceView, LinkView, RouterView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_address, format_duration
@@ -128,7 +129,7 @@ class SilentLinks(Component):
         name, where = self._instances.runtimes[key].name, key.interface or "any interface"
         text = f"instance {name} receives no adverts on {where}, although {why}"
         return _Finding(
-            ProblemView(text, _CHECK_FILTERS, name, keyword=ADVERTS),
+            ProblemView.of(ProblemKind.ADVERTS_MISSING, text, _CHECK_FILTERS, name),
             events.VrrpAdvertsMissing(name, where, why),
             events.VrrpAdvertsBack(name, where),
         )
@@ -143,7 +144,7 @@ class SilentLinks(Component):
                     text = f"no heartbeats pass to and from {name} on {link.name}: {result}"
                     hint = f"check the switch port, VLAN and bridge of {link.name} on {suspect}"
                     yield (link.name, name), _Finding(
-                        ProblemView(text, hint, keyword=SILENT_LINK),
+                        ProblemView.of(ProblemKind.SILENT_LINK, text, hint),
                         events.VrrpLinkSilent(link.name, name, result),
                         events.VrrpLinkBack(link.name, name),
                     )  # fmt: skip

@@ -21,7 +21,8 @@ from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import Notifies, RouterSpec
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.views.director import NOTIFY, ProblemView
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 
 Kind: TypeAlias = Literal["INSTANCE", "GROUP"]
 
@@ -292,7 +293,7 @@ class VrrpNotifier:
             for keyword, how in self._failures.get(subject, {}).items():
                 if how:
                     text = f"{keyword} of {subject} has failed, and is not run again: {how}"
-                    yield ProblemView(text, part=instance, keyword=NOTIFY)
+                    yield ProblemView.of(ProblemKind.NOTIFY_FAILED, text, part=instance)
 
 
 def _scripted(spec: RouterSpec) -> set[tuple[str, Notifies]]:

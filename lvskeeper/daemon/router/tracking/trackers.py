@@ -13,6 +13,7 @@ from lvskeeper.daemon.tracking import events as news
 from lvskeeper.daemon.tracking.scripts import TrackedScripts
 from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.observe.events import vrrp as vrrp_events
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import TrackView
 from lvskeeper.typing_compat import override
@@ -65,7 +66,7 @@ class Trackers(Component):
     def problems(self) -> Iterator[ProblemView]:
         for name, reason in self._client.unrun.items():
             text = f"{name} cannot run, so it would not notice a failure: {reason}"
-            yield ProblemView(text, part=name, keyword="vrrp_check")
+            yield ProblemView.of(ProblemKind.FEATURE_FAILS, text, part=name, keyword="vrrp_check")
 
     @override
     def describe_track(self, track: TrackId, view: TrackView) -> TrackView:

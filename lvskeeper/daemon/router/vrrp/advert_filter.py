@@ -14,7 +14,8 @@ from lvskeeper.daemon.router.vrrp.instances import Instances
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.views.director import REJECTED, ProblemView
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import NO_ADDRESS, Address, address_text
 
 MAX_SENDERS: Final = 4
@@ -120,8 +121,12 @@ class AdvertFilter:
                 peer = runtime.peers.get(advert.packet.source)
                 if advert.is_recent(now) and not (peer and peer.received_at >= advert.received):
                     found = runtime.explain(advert.packet, reject)
-                    keyword = REJECTED if found.is_peer else "virtual_router_id"
-                    yield ProblemView(found.text, found.hint, runtime.name, keyword=keyword)
+                    kind, keyword = ProblemKind.FEATURE_FAILS, "virtual_router_id"
+                    if found.is_peer:
+                        kind, keyword = ProblemKind.ADVERTS_REJECTED, ""
+                    yield ProblemView.of(
+                        kind, found.text, found.hint, runtime.name, keyword=keyword
+                    )
         elsewhere = {
             (socket, address): advert.packet
             for (socket, _), advert in self._other_vrids.items()
@@ -132,7 +137,9 @@ class AdvertFilter:
             for held in runtime.addresses:
                 if packet := elsewhere.get((runtime.socket_key, held.address)):
                     found = of_other_vrid(runtime.name, runtime.key.vrid, packet, held.address)
-                    yield ProblemView(found.text, found.hint, runtime.name, keyword=REJECTED)
+                    yield ProblemView.of(
+                        ProblemKind.ADVERTS_REJECTED, found.text, found.hint, runtime.name
+                    )
                     break
 
     def _is_new_kind(self, key: InstanceKey, kind: RejectKind | NoteKind) -> bool:

@@ -18,7 +18,8 @@ from lvskeeper.daemon.router.vrrp.listener import LinkHeartbeats
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import VrrpSendFailed
-from lvskeeper.observe.views.director import BLOCKED, ProblemView
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import NO_ADDRESS, Address
 
 
@@ -116,7 +117,7 @@ class AdvertSender:
             if failure := outgoing.failure:
                 name = outgoing.runtime.name
                 text = f"instance {name}: {failure.message}"
-                yield ProblemView(text, failure.hint, name, keyword=BLOCKED)
+                yield ProblemView.of(ProblemKind.ADVERTS_BLOCKED, text, failure.hint, name)
 
     def try_again(self, key: InstanceKey) -> bool:
         """Return whether *key* can send again, using a test packet that all routers ignore."""

@@ -1,0 +1,413 @@
+"""The kinds of problems: what each means, what it costs clients, and what to do first."""
+
+from enum import Enum
+from typing import Final, NamedTuple, final
+
+
+@final
+class Cost(Enum):
+    """What a problem means for clients; the worst comes first."""
+
+    OUTAGE = "outage"
+    """Clients come to this director, and are not served."""
+    RISK = "risk"
+    """They are served as far as this director knows, but the next fault may end that."""
+    NONE = "none"
+    """It affects only monitoring."""
+
+
+class _Facts(NamedTuple):
+    cost: Cost
+    meaning: str
+    """What was observed."""
+    effect: str
+    """What clients notice."""
+    step: str
+    """``{}`` stands for the subject."""
+    alert: str = ""
+    """The alert that has its details; without one, a general alert names it."""
+    is_defect: bool = False
+    """Whether something that the configuration needs does not work on this machine."""
+    stops_ready: bool = True
+    """Whether ``status --is-ready`` fails: not if this director serves as well as its peer."""
+
+
+ELSEWHERE: Final = "Clients do not come to this director now, and it could not serve them."
+"""The effect of an outage on a director that does not have the address."""
+
+_LOG: Final = "Read the cause in `lvskeeper events --last 50`, or in the journal."
+_INSTANCE: Final = "Run `lvskeeper explain instance {}`."
+_SERVICE: Final = "Run `lvskeeper explain vs {}`."
+_SERVER: Final = (
+    "Repair that server, or correct its check; `lvskeeper explain rs {}` has the details."
+)
+TO_DOCTOR: Final = " `lvskeeper doctor` on each director may show more."
+"""The end of some steps, which ``doctor`` leaves out."""
+_LOST_ADVERTS: Final = (
+    "Compare unicast_peer and interface in the files, and look for a firewall that drops IP "
+    f"protocol 112. If the network passes no multicast, use unicast_peer.{TO_DOCTOR}"
+)
+_NO_REPLIES: Final = (
+    "Look at the firewalls, and at the real servers' routes: with NAT, their replies must pass "
+    f"this director.{TO_DOCTOR}"
+)
+_TRY_AGAIN: Final = (
+    "Read `lvskeeper events -e resource_failed`, and repair the cause. This problem expires; "
+    "`lvskeeper restart` here ends it now. Either may bring the clients back to this director."
+)
+_NO_REACTION: Final = "The kernel keeps forwarding, but this process reacts to no failure."
+_OTHERS: Final = "New clients go to the other real servers, if any are up."
+_MAY_FAIL: Final = "Clients that need this may fail."
+_TWO_PLACES: Final = "Clients reach either machine, and lose their connections when that changes."
+
+
+@final
+class ProblemKind(_Facts, Enum):
+    """A kind of problem; its name in lower case is the label ``kind`` of the metric."""
+
+    PROCESS_SILENT = _Facts(
+        Cost.RISK,
+        "A process of the daemon does not answer.",
+        _NO_REACTION,
+        _LOG,
+        alert="RoleSilent",
+        is_defect=True,
+    )
+    PROCESS_DIES = _Facts(
+        Cost.RISK,
+        "A process of the daemon has died several times in a few minutes.",
+        "Each restart delays the reaction to a failure.",
+        _LOG,
+        is_defect=True,
+    )
+
+    ADDRESS_MISSING = _Facts(
+        Cost.OUTAGE,
+        "A master's virtual address is not in the kernel.",
+        "Its clients get no answer.",
+        _LOG + TO_DOCTOR,
+        alert="KernelMismatch",
+        is_defect=True,
+    )
+    ADDRESS_ON_BACKUP = _Facts(
+        Cost.RISK,
+        "A director that is not master has a virtual address.",
+        _TWO_PLACES,
+        _INSTANCE,
+        alert="KernelMismatch",
+        is_defect=True,
+    )
+    ADDRESS_CLAIMED = _Facts(
+        Cost.OUTAGE,
+        "Another machine answers for a virtual address, and sends no adverts.",
+        _TWO_PLACES,
+        f"If no VRRP daemon runs there, remove the address there. If one does: {_LOST_ADVERTS}",
+        is_defect=True,
+    )
+    TWO_MASTERS = _Facts(
+        Cost.OUTAGE,
+        "Two directors advertise as master of one instance.",
+        _TWO_PLACES,
+        _LOST_ADVERTS,
+        alert="TwoMasters",
+        is_defect=True,
+    )
+    ADVERTS_REJECTED = _Facts(
+        Cost.RISK,
+        "A peer's adverts arrive, but do not match this director's settings.",
+        "The directors cannot agree on one master.",
+        "Give all directors the same virtual_router_id, version, advert_int and authentication, "
+        "and reload.",
+        is_defect=True,
+    )
+    ADVERTS_BLOCKED = _Facts(
+        Cost.RISK,
+        "This director cannot send or receive adverts on an interface.",
+        "A second director may become master.",
+        "Let the firewall pass IP protocol 112. For a port of a bridge or a bond, name the bridge"
+        " or the bond as `interface`.",
+        is_defect=True,
+    )
+    PEER_FIREWALL = _Facts(
+        Cost.RISK,
+        "A firewall on this machine drops what the directors send each other.",
+        "A fail-over may fail, cut connections, or give two masters.",
+        "Open the firewall for the other directors; `lvskeeper doctor` prints the command.",
+        is_defect=True,
+    )
+    ADDRESSES_DIFFER = _Facts(
+        Cost.RISK,
+        "The master has virtual addresses that this backup's file lacks.",
+        "After a fail-over, no director has these addresses.",
+        "Give all directors the same virtual_ipaddress, and reload.",
+    )
+    UNHEALTHY_MASTER = _Facts(
+        Cost.OUTAGE,
+        "A tracked check, script or process fails on the master.",
+        "No healthy director has taken over, so clients still come to this one.",
+        "Repair what it tests, on either director; `lvskeeper explain instance {}` has details.",
+        alert="InstanceImpaired",
+    )
+    INSTANCE_FAULT = _Facts(
+        Cost.RISK,
+        "An instance is in FAULT.",
+        "Clients are served only if another director is master; this one cannot be.",
+        _INSTANCE,
+        alert="InstanceFault",
+    )
+    INSTANCE_IMPAIRED = _Facts(
+        Cost.RISK,
+        "An instance has a fault that its peers may have too.",
+        "This director is only the last resort: it is master if no healthy one can be.",
+        _INSTANCE,
+        alert="InstanceImpaired",
+    )
+    TRACKER_FAILS = _Facts(
+        Cost.RISK,
+        "A tracker with a weight fails, which only lowers the priority.",
+        "Whenever this director is master, clients come to it despite the failure.",
+        _INSTANCE,
+    )
+    TAKEOVER_HELD = _Facts(
+        Cost.RISK,
+        "A backup waits although its priority would make it master.",
+        "Clients stay with the present master meanwhile.",
+        _INSTANCE,
+    )
+    NOTIFY_FAILED = _Facts(
+        Cost.RISK,
+        "The notify script for an instance's present state has failed.",
+        "If the script moves an address or starts a service, clients are not served.",
+        "`lvskeeper events -e script_failed` names the script, with its output. Run that script.",
+    )
+    RESOURCE_FAILS = _Facts(
+        Cost.OUTAGE,
+        "A resource does not start on the master, or fails soon after.",
+        "Clients that need it are not served; lvskeeper keeps trying.",
+        "Repair it, or give a slow one more `warmup`; `lvskeeper explain instance {}` has details.",
+        alert="ResourceFails",
+    )
+    RESOURCE_STAYS = _Facts(
+        Cost.RISK,
+        "A resource does not stop.",
+        "It may run on two directors; lvskeeper keeps trying.",
+        "Stop it by hand; `lvskeeper explain instance {}` has the output of the command.",
+        alert="ResourceFails",
+    )
+    RESOURCE_GAVE_WAY = _Facts(
+        Cost.RISK,
+        "A resource did not start here, so this director gave way.",
+        "If this director must take over, it may fail again.",
+        _TRY_AGAIN,
+    )
+    SILENT_LINK = _Facts(
+        Cost.RISK,
+        "A link has its carrier, but passes no heartbeats.",
+        "Clients are served only by a director whose link works.",
+        "Check its cable and its switch port.",
+        alert="SilentLink",
+        is_defect=True,
+    )
+    ADVERTS_MISSING = _Facts(
+        Cost.RISK,
+        "A backup gets no adverts, although its master sends them.",
+        "One more fault can give two masters.",
+        _LOST_ADVERTS,
+        alert="AdvertsMissing",
+        is_defect=True,
+    )
+    BFD_DOWN = _Facts(
+        Cost.RISK,
+        "A configured BFD session is down.",
+        "What tracks this session counts it as failed.",
+        "Run `lvskeeper explain bfd {}`.",
+        alert="BfdDown",
+    )
+
+    FIREWALL = _Facts(
+        Cost.OUTAGE,
+        "A firewall on this machine stops the clients of a service.",
+        "Clients get no answer.",
+        "Open the firewall for the service and its replies; `lvskeeper doctor` prints the command.",
+        alert="KernelMismatch",
+        is_defect=True,
+    )
+    SERVICE_DOWN = _Facts(
+        Cost.OUTAGE,
+        "A virtual server has no real server in service.",
+        "No real server gets its clients.",
+        _SERVICE,
+        alert="VirtualServerDown",
+    )
+    SERVICE_SILENT = _Facts(
+        Cost.OUTAGE,
+        "Clients reach a virtual server, and no reply comes back.",
+        "Clients get no answer.",
+        _NO_REPLIES,
+        alert="VirtualServerSilent",
+    )
+    LIPS_REFUSED = _Facts(
+        Cost.OUTAGE,
+        "A real server answers the director's own address, but not its LIPs.",
+        "Clients that get such a LIP and server fail, although the checks pass.",
+        "Let the real server's firewall admit all LIPs, and give it a route to them.",
+    )
+    QUORUM_LOST = _Facts(
+        Cost.RISK,
+        "A virtual server has less weight in service than its quorum.",
+        "Too few real servers carry the whole load.",
+        _SERVICE,
+        alert="QuorumLost",
+    )
+    SERVICE_IN_DOUBT = _Facts(
+        Cost.RISK,
+        "The checks pass, but something else shows that clients fail.",
+        "Some or all of its clients may get no answer.",
+        _SERVICE + TO_DOCTOR,
+        stops_ready=False,
+    )
+    SYN_FLOOD = _Facts(
+        Cost.RISK,
+        "SYNs arrive faster than `syn_proxy above` allows.",
+        "Real clients are served, at a higher cost for the director.",
+        "If these are real clients, raise the rate of `syn_proxy above`.",
+        stops_ready=False,
+    )
+    SERVER_DOWN = _Facts(
+        Cost.RISK,
+        "A real server fails its check.",
+        _OTHERS,
+        _SERVER,
+        alert="RealServerDown",
+        stops_ready=False,
+    )
+    NO_SPARE = _Facts(
+        Cost.RISK,
+        "Maintenance leaves a virtual server no real server to spare.",
+        "Clients are served, but the failure of one more real server ends that.",
+        "Finish the maintenance, and run `lvskeeper undrain` for that server.",
+        alert="NoSpare",
+        stops_ready=False,
+    )
+    SERVER_SUSPECT = _Facts(
+        Cost.RISK,
+        "A real server passes its checks, but has failed a client and a probe.",
+        _OTHERS,
+        _SERVER,
+        alert="RealServerSuspect",
+        stops_ready=False,
+    )
+    CHECKS_LATE = _Facts(
+        Cost.RISK,
+        "The director cannot make all checks in time.",
+        "A failed server keeps getting clients for longer.",
+        _LOG,
+    )
+    PORTS_RUN_OUT = _Facts(
+        Cost.RISK,
+        "The LIPs of a group have few or no free ports toward a real server.",
+        "New connections to that server fail when no port is left.",
+        "Add addresses to the local_address_group.",
+        alert="PortsRunOut",
+    )
+    CONNTRACK_FULL = _Facts(
+        Cost.RISK,
+        "The connection-tracking table is more than 80 % full.",
+        "New connections fail when it is full.",
+        "Raise net.netfilter.nf_conntrack_max.",
+        alert="ConntrackFull",
+    )
+    SYNC_CUTS = _Facts(
+        Cost.RISK,
+        "The peer lacks copies of connections.",
+        "Clients are served, but must connect again after a fail-over.",
+        "Run `lvskeeper status sync -o wide` on each director." + TO_DOCTOR,
+        alert="StateNotCarried",
+    )
+
+    KERNEL_REFUSES = _Facts(
+        Cost.RISK,
+        "The kernel refuses an address, a rule, a sysctl or another setting.",
+        _MAY_FAIL,
+        "Run `lvskeeper doctor`: it names a missing module, right or sysctl. Otherwise correct "
+        "what the problem names in the file, and reload.",
+        alert="SettingRefused",
+        is_defect=True,
+    )
+    FEATURE_FAILS = _Facts(
+        Cost.RISK,
+        "The keyword that the problem names does not work on this machine.",
+        "Clients that need this feature may fail.",
+        "Run `lvskeeper doctor` to see what the keyword needs here, or remove the keyword and "
+        "reload.",
+        is_defect=True,
+    )
+    FILE_UNUSABLE = _Facts(
+        Cost.RISK,
+        "The daemon cannot read or write a file that it needs.",
+        "Clients are served, but a restart may change how.",
+        "Restore the file, let the daemon's user read or write it, or free space on its disk.",
+        is_defect=True,
+    )
+    PEER_SILENT = _Facts(
+        Cost.RISK,
+        "A joined director does not answer.",
+        "Orders do not reach it, and it may be unable to take over.",
+        "See `lvskeeper status --cluster`, and check the daemon and the link of that director.",
+        stops_ready=False,
+    )
+    PEER_UNFIT = _Facts(
+        Cost.RISK,
+        "A joined director is in FAULT or impaired, or lacks an instance.",
+        "Clients that depend on that director, as after a fail-over, may not be served.",
+        "Repair the cause on that director; `lvskeeper status` there has the details.",
+        stops_ready=False,
+    )
+    FILE_MISTAKE = _Facts(
+        Cost.RISK,
+        "The configuration has a mistake that harms clients.",
+        "Clients may get no answer while the addresses stay here.",
+        "Run `lvskeeper check`, follow its hint, and reload.",
+        stops_ready=False,
+    )
+    NODES_DIFFER = _Facts(
+        Cost.RISK,
+        "Joined directors differ in their files, orders or results of checks.",
+        "A fail-over changes how clients are served.",
+        "See `lvskeeper status --cluster`.",
+        alert="NodesDiffer",
+        stops_ready=False,
+    )
+    RELOAD_FAILED = _Facts(
+        Cost.RISK,
+        "The last reload was refused, rolled back or applied only in part.",
+        "The daemon keeps serving, but not as the file says. A restart may fail.",
+        "Run `lvskeeper check`, correct the file, and reload.",
+        alert="ReloadFailed",
+    )
+    WEB_FAILS = _Facts(
+        Cost.NONE,
+        "The daemon cannot serve `web_listen`.",
+        "Clients are served; the page and the metrics are not.",
+        "End the program that has the port (`ss -ltnp`), or correct `web_listen` and reload.",
+        is_defect=True,
+        stops_ready=False,
+    )
+    SNMP_FAILS = _Facts(
+        Cost.NONE,
+        "The daemon cannot work with the SNMP master agent.",
+        "Clients are served; SNMP is not.",
+        _LOG,
+        is_defect=True,
+        stops_ready=False,
+    )
+
+    @property
+    def label(self) -> str:
+        """Its name for programs."""
+        return self.name.lower()
+
+    @property
+    def is_explained(self) -> bool:
+        """Whether its usual next step is to have the subject explained."""
+        return "{}" in self.step

@@ -1,0 +1,34 @@
+"""The kinds of problems, and how they travel between versions."""
+
+import msgspec
+import pytest
+
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
+from lvskeeper.observe.views.director import ProblemView
+
+RELEASED = [
+    (Kind.KERNEL_REFUSES, {}),
+    (Kind.FILE_UNUSABLE, {"of_file": True}),
+    (Kind.SILENT_LINK, {"keyword": "silent link"}),
+    (Kind.ADVERTS_MISSING, {"keyword": "adverts"}),
+    (Kind.NOTIFY_FAILED, {"keyword": "notify"}),
+    (Kind.LIPS_REFUSED, {"keyword": "LIPs"}),
+    (Kind.ADVERTS_REJECTED, {"keyword": "rejected adverts"}),
+    (Kind.ADVERTS_BLOCKED, {"keyword": "blocked adverts"}),
+]
+
+
+@pytest.mark.parametrize(("kind", "fields"), RELEASED)
+def test_a_view_keeps_its_released_fields_and_is_known_by_them_alone(kind, fields):
+    old = {"text": "it fails", "hint": "", "part": "", "of_file": False, "keyword": ""} | fields
+    assert msgspec.to_builtins(ProblemView.of(kind, "it fails")) == old | {"kind": kind.label}
+    assert msgspec.convert(old, ProblemView).known_kind is kind
+
+
+def test_a_kind_of_a_later_version_reads_as_the_nearest_one():
+    new = {"text": "it fails", "keyword": "toa", "kind": "not_invented_yet"}
+    assert msgspec.convert(new, ProblemView).known_kind is Kind.FEATURE_FAILS
+
+
+def test_no_kind_is_an_alias_of_another():
+    assert len(Kind) == len(Kind.__members__)
