@@ -98,6 +98,20 @@ def test_a_tape_that_was_altered_does_not_replay() -> None:
     assert replays([world.nodes[1]]) == 2
 
 
+def test_a_recording_of_a_version_that_called_a_preemption_silence_replays() -> None:
+    world = pair(7)
+    record(world)
+    for node in reversed(world.nodes):
+        world.boot(node)
+        world.run(8.0)
+    (segment,) = carried(world.nodes[0])
+    *before, last = segment.changes
+    assert last.cause is Cause.PREEMPTION
+    for cause, count in ((Cause.SILENCE, 0), (Cause.NO_BFD, 1)):
+        old = replace(segment, changes=(*before, replace(last, cause=cause)))
+        assert len(differences(old, replay(old))) == count
+
+
 def test_a_recording_of_a_version_that_took_over_in_one_step_replays() -> None:
     flight = read_flight(GOLDEN / "vrrp/recording-form1.json.gz")
     assert flight.router is not None

@@ -10,7 +10,7 @@ from lvskeeper.core.vrrp.machine.effects import StateChanged
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.timers import LOWEST
 from lvskeeper.core.vrrp.order import Condition
-from lvskeeper.core.vrrp.states import Cause, State
+from lvskeeper.core.vrrp.states import MASTER_DOWN, Cause, State
 from lvskeeper.units import NO_ADDRESS, Address
 
 MAX_RETURNS: Final = 2
@@ -63,7 +63,7 @@ class Handover:
             is_back = change.cause is Cause.PRIORITY_ZERO or self._had_successor
             is_back = is_back and now - self._left < RETURN_TIMEOUT
             self._returns = self._returns + 1 if is_back else 0
-            replaced = instance.discarded if change.cause is Cause.SILENCE else None
+            replaced = instance.discarded if change.cause in MASTER_DOWN else None
             # A peer whose priority has fallen would take the role, and lose it again at once.
             has_failed = replaced and not replaced.is_over(now) and replaced.priority > LOWEST
             self._assumes_peer = self.terms.unchecked and self.hands_back and not has_failed

@@ -7,6 +7,7 @@ from msgspec import Struct
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.router import Effects, Router
 from lvskeeper.core.vrrp.recording import Change, Input, Kind, Segment, event_of
+from lvskeeper.core.vrrp.states import Cause
 
 
 @final
@@ -77,13 +78,20 @@ def differences(segment: Segment, steps: list[Step]) -> list[str]:
     for number in range(max(len(again), len(segment.changes))):
         before = segment.changes[number] if number < len(segment.changes) else None
         after = again[number] if number < len(again) else None
-        if before is None or after is None or _what(before) != _what(after):
+        if before is None or after is None or not _is_same(before, after):
             found.append(f"recorded {_words(before)}, replayed {_words(after)}")
     return found
 
 
+def _is_same(recorded: Change, replayed: Change) -> bool:
+    # Earlier versions recorded a preemption as silence.
+    is_renamed = recorded.cause is Cause.SILENCE and replayed.cause is Cause.PREEMPTION
+    is_same_cause = recorded.cause is replayed.cause or is_renamed
+    return is_same_cause and _what(recorded) == _what(replayed)
+
+
 def _what(change: Change) -> tuple[object, ...]:
-    return change.key, change.old, change.new, change.cause
+    return change.key, change.old, change.new
 
 
 def _words(change: Change | None) -> str:

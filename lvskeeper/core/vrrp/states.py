@@ -113,6 +113,7 @@ class Cause(Enum):
     START = "start"
     STOP = "stop"
     SILENCE = "no advert within the master-down time"
+    PREEMPTION = "preempted a master that ranks lower"
     NO_BFD = "no BFD packet from the master"
     PRIORITY_ZERO = "the master resigned"
     HIGHER_PRIORITY = "a higher priority was heard"
@@ -129,6 +130,10 @@ class Cause(Enum):
     def _missing_(cls, value: object) -> "Cause | None":
         """Read the words that recordings of earlier versions have."""
         return cls.STALLED if value == "our own process stood still for too long" else None
+
+
+MASTER_DOWN: Final = frozenset({Cause.SILENCE, Cause.PREEMPTION})
+"""The master-down timer has expired: no advert came, or the backup has discarded them."""
 
 
 @final

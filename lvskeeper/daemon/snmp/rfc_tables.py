@@ -25,7 +25,7 @@ from lvskeeper.observe.status.keepalived_counters import stats_of
 RFC_2787: Final = (1, 3, 6, 1, 2, 1, 68)
 RFC_6527: Final = (1, 3, 6, 1, 2, 1, 207)
 _STATES: Final = {"BACKUP": 2, "MASTER": 3}
-PREEMPTION: Final = "preemption"
+PREEMPTION: Final = Cause.PREEMPTION.value
 _REASONS: Final = {
     PREEMPTION: 1, Cause.PRIORITY_ZERO.value: 1, Cause.SILENCE.value: 3, Cause.NO_BFD.value: 3,
 }  # fmt: skip

@@ -32,6 +32,7 @@ _CHECKS: Final = {
 _FAILURES: Final = {"HTTP_GET": "HTTP_CHECK", "SSL_GET": "SSL_CHECK", "PING_CHECK": "ICMP CHECK"}
 _BECOMES_MASTER: Final = {
     "no advert within the master-down time": "({}) Receive advertisement timeout",
+    "preempted a master that ranks lower": "({}) Receive advertisement timeout",
     "no BFD packet from the master": "({}) Receive advertisement timeout",
     "the master resigned": "({}) Backup received priority 0 advertisement",
 }

@@ -133,10 +133,11 @@ def test_only_a_master_with_a_forced_order_offers_its_role_to_a_silent_peer(forc
 @pytest.mark.parametrize(
     ("priority", "age", "cause", "offers"),
     [
-        pytest.param(40, 1, Cause.SILENCE, False, id="its priority has fallen"),
+        pytest.param(40, 1, Cause.PREEMPTION, False, id="its priority has fallen"),
+        pytest.param(40, 2, Cause.SILENCE, False, id="and one advert was lost"),
         pytest.param(40, 4, Cause.SILENCE, True, id="it has died since"),
         pytest.param(40, 1, Cause.PRIORITY_ZERO, True, id="it has stopped since"),
-        pytest.param(1, 1, Cause.SILENCE, True, id="it is impaired, and takes no offer"),
+        pytest.param(1, 1, Cause.PREEMPTION, True, id="it is impaired, and takes no offer"),
     ],
 )
 def test_a_silent_peer_that_would_lose_the_role_again_gets_no_offer(priority, age, cause, offers):

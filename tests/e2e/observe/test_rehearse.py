@@ -19,7 +19,7 @@ from support.vrrp.two_hosts import DEVICE
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
-from lvskeeper.core.vrrp.states import Cause
+from lvskeeper.core.vrrp.states import MASTER_DOWN, Cause
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
 
@@ -63,7 +63,7 @@ class Pair:
             assert taken.seen - since > said["outage"] - 2 * INTERVAL - 0.1, failure
             skew = backup.master_down - 3 * INTERVAL
             skew *= BFD_INTERVAL / INTERVAL if backup.fast else 1
-            wait = backup.master_down if cause is Cause.SILENCE else skew
+            wait = backup.master_down if cause in MASTER_DOWN else skew
             assert noticed + wait <= said["outage"] + 0.01, failure
         self.expect(said["during"])
         repair()
@@ -113,7 +113,7 @@ class Pair:
             f"script up fails on {'both' if len(nodes) > 1 else nodes[0]}",
             fail,
             lambda: [flag.unlink() for flag in flags.values()],
-            Cause.SILENCE if self.weight else Cause.PRIORITY_ZERO,
+            Cause.PREEMPTION if self.weight else Cause.PRIORITY_ZERO,
             (FALL - 1) * INTERVAL if self.weight else FALL * INTERVAL,
         )
 

@@ -104,7 +104,7 @@ def _we_are_stronger(duel: Duel, folder: Path) -> None:
         it.peer.wait_for("Master")
         it.lan.wire.wait_for_advert(THEIRS, since=0)
         it.daemon.start()
-        it.expect(OWN, Cause.SILENCE)
+        it.expect(OWN, Cause.PREEMPTION)
         (lower,) = it.daemon.events("vrrp_lower_heard", state="BACKUP")
         assert (lower.fields["peer"], lower.fields["peer_priority"]) == (
             format_address(duel.peer), 100,
@@ -115,7 +115,7 @@ def _we_are_stronger(duel: Duel, folder: Path) -> None:
         it.expect_gap(OWN, after=now, resigned=True)
         since = time.monotonic()
         it.daemon.start()
-        it.expect(OWN, Cause.SILENCE, since=since)
+        it.expect(OWN, Cause.PREEMPTION, since=since)
         now = time.time()
         it.daemon.kill()
         it.expect(THEIRS, None)

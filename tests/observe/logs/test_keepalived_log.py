@@ -7,6 +7,7 @@ from typing import get_type_hints
 
 import pytest
 
+from lvskeeper.core.vrrp.states import Cause
 from lvskeeper.observe.events import catalogue as e
 from lvskeeper.observe.events import health as h
 from lvskeeper.observe.events import vrrp as v
@@ -28,6 +29,10 @@ CASES: list[tuple[Event, list[str]]] = [
     (changed("INIT", "BACKUP", "start"), ["(VI_1) Entering BACKUP STATE (init)"]),
     (
         changed("BACKUP", "MASTER", "no advert within the master-down time"),
+        ["(VI_1) Receive advertisement timeout", "(VI_1) Entering MASTER STATE"],
+    ),
+    (
+        changed("BACKUP", "MASTER", Cause.PREEMPTION.value, "10.0.0.2"),
         ["(VI_1) Receive advertisement timeout", "(VI_1) Entering MASTER STATE"],
     ),
     (

@@ -110,7 +110,7 @@ def _follow(state: InstanceState, advert: Advert, claim: Claim, now: float) -> N
     if before is None or source != before.address:
         _report_new_master(state, claim, before, now)
     elif state.contention_watch.current:
-        state.contention_watch.on_claim(claim, None)
+        state.contention_watch.on_claim(claim, before)
         state.end_contention(now)
     elif state.preempt_at == -inf:
         # A repetition of this advert would only move the timer, so it may take the fast path.
@@ -121,7 +121,7 @@ def _report_new_master(state: InstanceState, new: Claim, old: Claim | None, now:
     if old is not None:
         state.expect_last_advert(old.address, now)
     state.note_claim(new, old)
-    if state.contention_watch.current is None:
+    if state.contention_watch.proven is None:
         before = old.address if old else NO_ADDRESS
         state.effects.append(fx.MasterLearned(state.key, new.address, new.priority, before))
 
@@ -177,7 +177,8 @@ def _become_master(state: InstanceState, now: float) -> None:
     occasion = Occasion.SUCCESSION if _knows_live_master(state, now) else Occasion.MASTER
     state.effects += (fx.SendAdvert(state.key, priority), fx.Announce(state.key, occasion))
     previous_master = state.previous_master
-    state.enter(State.MASTER, state.cause, now)
+    preempts = state.cause is Cause.SILENCE and _discards_live_master(state, now)
+    state.enter(State.MASTER, Cause.PREEMPTION if preempts else state.cause, now)
     state.expect_last_advert(previous_master, now)
     state.last_sent_at = now
     state.deadline = now + state.spec.interval
@@ -190,10 +191,15 @@ def _knows_live_master(state: InstanceState, now: float) -> bool:
     if state.cause is not Cause.SILENCE:
         # A master that hands over or stops keeps them after priority 0, until it has a successor.
         return state.cause is Cause.PRIORITY_ZERO
-    if (weaker := state.discarded) is not None:
-        return now < weaker.received + MAX_ADVERT_AGE * weaker.interval
+    if state.discarded is not None:
+        return _discards_live_master(state, now)
     # The order of the directors can end the wait for a master that has missed no advert.
     return state.master is not None and now < state.master.received + state.master.interval
+
+
+def _discards_live_master(state: InstanceState, now: float) -> bool:
+    weaker = state.discarded
+    return weaker is not None and now < weaker.received + MAX_ADVERT_AGE * weaker.interval
 
 
 # -- keepalived: events from the sync group

@@ -3,6 +3,10 @@
 A master is in contention when it receives adverts from another master, until that router has been
 silent for three of its advert intervals. A backup detects contention when two routers advertise
 alternately.
+
+In a move among three routers, two backups may take over at once, or the last advert of the old
+master may cross the first of the new one. So a contention is reported only when the weaker router
+advertises although it has had time to receive an advert of the stronger router.
 """
 
 from math import inf
@@ -16,6 +20,11 @@ MAX_CLAIMS: Final = 8
 """Routers remembered; the router that was silent for longest is removed first."""
 SILENT_AFTER: Final = 3
 """Missed adverts after which a claim ends."""
+CROSSING: Final = 0.3
+"""Advert intervals after a router's first advert in which adverts of others may have crossed it.
+
+It is less than 1, so that the next regular advert of a second master counts.
+"""
 
 
 @final
@@ -51,6 +60,8 @@ class Contention(Struct, frozen=True):
     weaker: Claim
     """The router that must yield as soon as it receives an advert from the stronger router."""
     since: float
+    is_proven: bool
+    """Whether it is reported, because crossed adverts do not explain it."""
 
     @property
     def why(self) -> str:
@@ -75,38 +86,54 @@ class Contention(Struct, frozen=True):
 class ContentionWatch:
     """The routers that advertised since the last transition, and the current contention."""
 
-    __slots__ = ("_claims", "current")
+    __slots__ = ("_claims", "_cleared_at", "_first_adverts", "current")
 
     def __init__(self) -> None:
         self._claims: dict[Address, Claim] = {}
+        self._first_adverts: dict[Address, float] = {}
+        """When each claim began; for the others, the time of the last transition counts."""
+        self._cleared_at = -inf
         self.current: Contention | None = None
+        """It may still be a move, but the state machine reacts at once."""
+
+    @property
+    def proven(self) -> Contention | None:
+        """The contention to report."""
+        return self.current if self.current and self.current.is_proven else None
 
     def on_claim(self, claim: Claim, holder: Claim | None) -> Contention | None:
-        """Record *claim*; return the contention with *holder* if it began with this claim.
+        """Record *claim*; return the contention with *holder* if this claim proves it.
 
         *holder* is the master known so far: this router itself, or the sender of the last advert.
         """
         known = self._claims.pop(claim.address, None)
         self._claims[claim.address] = claim
         if len(self._claims) > MAX_CLAIMS:
-            del self._claims[next(iter(self._claims))]
-        if holder is None or holder.address == claim.address or holder.is_over(claim.received):
+            self._forget(next(iter(self._claims)))
+        is_new = known is None or known.is_over(claim.received)
+        if holder is not None and holder.address == claim.address:
+            return None
+        if is_new:
+            self._first_adverts[claim.address] = claim.received
+        if holder is None or holder.is_over(claim.received):
             return None
         if holder.received != inf:
             self._claims[holder.address] = holder
             # The first advert of a second router may simply be a change of master
-            if known is None or known.is_over(claim.received):
+            if is_new:
                 return None
         weaker, stronger = sorted((claim, holder), key=lambda c: c.strength)
-        before = self.current
-        since = before.since if before else claim.received
-        self.current = Contention(stronger, weaker, since)
-        return None if before else self.current
+        since = self.current.since if self.current else claim.received
+        first = self._first_adverts.get(stronger.address, self._cleared_at)
+        was_proven = self.proven is not None
+        is_proven = was_proven or weaker.received - first > CROSSING * weaker.interval
+        self.current = Contention(stronger, weaker, since, is_proven)
+        return None if was_proven else self.proven
 
     def end(self, now: float, *, gone: Address | None = None) -> Contention | None:
         """Return the contention if it ended: one side was silent for too long, or is *gone*."""
         if gone is not None:
-            self._claims.pop(gone, None)
+            self._forget(gone)
         if self.current is None:
             return None
         sides = (self.current.stronger, self.current.weaker)
@@ -115,11 +142,17 @@ class ContentionWatch:
         ended, self.current = self.current, None
         return ended
 
-    def clear(self) -> Contention | None:
+    def clear(self, now: float) -> Contention | None:
         """Forget all claims at a transition; return the contention that ended with it."""
-        ended, self.current = self.current, None
         self._claims.clear()
+        self._first_adverts.clear()
+        self._cleared_at = now
+        ended, self.current = self.current, None
         return ended
+
+    def _forget(self, address: Address) -> None:
+        self._claims.pop(address, None)
+        self._first_adverts.pop(address, None)
 
     def _silent(self, side: Claim, now: float) -> bool:
         return side.received != inf and self._claims.get(side.address, side).is_over(now)

@@ -330,7 +330,12 @@ class Instance:
     @property
     def contention(self) -> Contention | None:
         """The contention between two masters, if there is one now."""
-        return self._state.contention_watch.current
+        return self._state.contention_watch.proven
+
+    @property
+    def is_contended(self) -> bool:
+        """Whether adverts of a second master arrive, which may still be part of a move."""
+        return self._state.contention_watch.current is not None
 
     @property
     def preempt_at(self) -> float:

@@ -282,7 +282,7 @@ class InstanceState(Struct, eq=False):
         peer_priority: int = 0,
     ) -> None:
         """Enter state *new* and reset the data of the old state; the caller sets the deadline."""
-        self._report_contention_end(self.contention_watch.clear(), now)
+        self._report_contention_end(self.contention_watch.clear(now), now)
         if new is not State.MASTER:
             self.cancel_takeover()
             self.discarded = None

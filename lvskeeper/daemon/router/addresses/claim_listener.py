@@ -139,7 +139,7 @@ class ClaimListener(Component):
             instance = self._instances.machines[runtime.key]
             last = LastAdvert(runtime.last_sent_at, instance.spec.interval)
             reaction = self._claims.on_claim(
-                place, claim.mac, now, None if instance.contention else last
+                place, claim.mac, now, None if instance.is_contended else last
             )
             if reaction.announce:
                 again.append(place)

@@ -8,7 +8,7 @@ from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.instance_state import MAX_REPORTED_PEERS
-from lvskeeper.core.vrrp.states import Cause, Fault, State, fault_names
+from lvskeeper.core.vrrp.states import MASTER_DOWN, Fault, State, fault_names
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.observe.events import vrrp as events
@@ -75,7 +75,7 @@ class EffectLog(Component):
         match effect:
             case fx.StateChanged():
                 self._lower_routers.pop(runtime.key, None)
-                preempts = effect.new is State.MASTER and effect.cause is Cause.SILENCE
+                preempts = effect.new is State.MASTER and effect.cause in MASTER_DOWN
                 preempted = runtime.living_master(now) if preempts else None
                 peer, priority = preempted or (effect.peer, effect.peer_priority)
                 return events.VrrpStateChanged(
@@ -92,7 +92,7 @@ class EffectLog(Component):
                 return events.VrrpContentionBegan(
                     name, str(contention.stronger), str(contention.weaker), contention.why
                 )
-            case fx.ContentionEnded(contention=contention, lasted=lasted):
+            case fx.ContentionEnded(contention=contention, lasted=lasted) if contention.is_proven:
                 long = format_duration(lasted)
                 return events.VrrpContentionEnded(
                     name, str(contention.stronger), str(contention.weaker), long
@@ -128,7 +128,7 @@ class EffectLog(Component):
                 return events.VrrpPreemptDelay(name, "ended", "")
             case (
                 fx.SendAdvert() | fx.HoldAddresses() | fx.ReleaseAddresses() | fx.Announce()
-                | fx.RecheckTimer() | fx.WatchMaster() | fx.GroupChanged()
+                | fx.RecheckTimer() | fx.WatchMaster() | fx.GroupChanged() | fx.ContentionEnded()
             ):  # fmt: skip
                 return None
             case _:

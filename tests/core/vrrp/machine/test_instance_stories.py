@@ -182,6 +182,44 @@ def test_a_backup_sees_two_masters_that_advertise_by_turns() -> None:
     assert fx.ContentionEnded in kinds([e for effects in emitted for e in effects])
 
 
+def test_a_master_that_took_over_beside_another_backup_reports_only_its_next_advert() -> None:
+    vi = master(spec())
+    emitted = vi.on_advert(advert(100), LOW, vi.since + 0.05)
+    assert kinds(emitted) == [fx.LowerReceived, fx.SendAdvert, fx.Announce]
+    assert vi.contention is None
+    assert fx.ContentionBegan in kinds(vi.on_advert(advert(100), LOW, vi.since + 1.05))
+
+
+@pytest.mark.parametrize("first", [HIGH, FOURTH])
+def test_a_backup_sees_no_contention_if_two_others_take_over_at_once(first) -> None:
+    vi = backup(spec())
+    vi.on_advert(advert(200), LOW, 100.0)
+    vi.on_advert(advert(0), LOW, 100.5)
+    # The old master sends a last advert, and the winner answers the loser.
+    move = [(150, first), (150, FOURTH if first == HIGH else HIGH), (1, LOW), (150, FOURTH)]
+    emitted = [vi.on_advert(advert(p), a, 100.9 + i / 50) for i, (p, a) in enumerate(move)]
+    emitted += [vi.on_advert(advert(150), FOURTH, float(second)) for second in range(102, 107)]
+    assert fx.ContentionBegan not in kinds([e for effects in emitted for e in effects])
+
+
+def test_a_backup_sees_a_second_master_as_soon_as_the_first_answers_it() -> None:
+    vi = backup(spec())
+    for second in (100.0, 101.0):
+        vi.on_advert(advert(200), LOW, second)
+    vi.on_advert(advert(150), HIGH, 101.5)
+    assert fx.ContentionBegan in kinds(vi.on_advert(advert(200), LOW, 101.501))
+
+
+@pytest.mark.parametrize(
+    ("adverts", "cause"), [((101.0, 102.0, 103.0), Cause.PREEMPTION), ((101.0,), Cause.SILENCE)]
+)
+def test_only_a_master_that_still_advertises_is_preempted(adverts, cause) -> None:
+    vi = backup(spec())
+    for at in adverts:
+        vi.on_advert(advert(50), LOW, at)
+    assert fx.StateChanged(KEY, State.BACKUP, State.MASTER, cause, 100) in expire(vi)
+
+
 def test_a_change_of_master_is_no_contention() -> None:
     vi = backup(spec())
     vi.on_advert(advert(200), LOW, 100.0)
