@@ -141,6 +141,55 @@ class ProblemKind(_Facts, Enum):
         "After a fail-over, no director has these addresses.",
         "Give all directors the same virtual_ipaddress, and reload.",
     )
+    VIP_NOT_SERVED = _Facts(
+        Cost.OUTAGE,
+        "A tracked check passes at a loopback address, and its service fails at the VIP.",
+        "Clients get no answer, and the addresses stay here.",
+        "Let the program listen on all addresses, and reply from the address that was asked.",
+    )
+    VIP_PORT_GONE = _Facts(
+        Cost.OUTAGE,
+        "A port that listened at the VIP has closed, and all trackers pass.",
+        "Its clients are refused, and the addresses stay here.",
+        "Start that program, and track it with a `vrrp_check`. If it is meant to be off, run "
+        "`lvskeeper reload`.",
+    )
+    NO_MASTER = _Facts(
+        Cost.OUTAGE,
+        "No joined director is master of an instance, and none can take over.",
+        "No director has its addresses, so its clients get no answer.",
+        "Repair the fault on one of the directors; `lvskeeper explain instance {}` there names it.",
+    )
+    MASTER_UNHEARD = _Facts(
+        Cost.RISK,
+        "A backup has heard no master for 30 s, and does not take over.",
+        "If another director serves them, one more fault can give two masters, or none.",
+        "Give all directors the same virtual_router_id and addresses; "
+        "`lvskeeper explain instance {}` says what this one waits for.",
+        stops_ready=False,
+    )
+    CHECK_CANNOT_RUN = _Facts(
+        Cost.RISK,
+        "A `vrrp_check` cannot run, because of a fault on this director.",
+        "Whether the service works is unknown, and its failure would not be noticed.",
+        "Repair the file that the problem names, or raise the limit that the daemon has reached.",
+        is_defect=True,
+    )
+    FAST_FAILOVER_OFF = _Facts(
+        Cost.RISK,
+        "A backup with `fast_failover` has no BFD session to its master that it can trust.",
+        "A fail-over relies on adverts, and so takes longer.",
+        "Give the master `fast_failover` too, and let the firewalls pass UDP port 3784. After the "
+        "event vrrp_bfd_false_alarm, this ends by itself.",
+        stops_ready=False,
+    )
+    FIFO_FAILS = _Facts(
+        Cost.RISK,
+        "A notify FIFO cannot be used or is full, or its reader has failed.",
+        "If its reader moves an address or starts a service, clients are not served.",
+        "Repair the FIFO or its reader, and reload; or remove the keyword.",
+        stops_ready=False,
+    )
     UNHEALTHY_MASTER = _Facts(
         Cost.OUTAGE,
         "A tracked check, script or process fails on the master.",
@@ -266,6 +315,21 @@ class ProblemKind(_Facts, Enum):
         _SERVICE + TO_DOCTOR,
         stops_ready=False,
     )
+    PROXY_MISMATCH = _Facts(
+        Cost.RISK,
+        "A real server does not expect the PROXY header that it gets, or misses one.",
+        "The clients of that server fail, or its check keeps it down.",
+        "Switch the PROXY protocol on both in the real server and in the file, or in neither.",
+        is_defect=True,
+        stops_ready=False,
+    )
+    CERTIFICATE_EXPIRES = _Facts(
+        Cost.RISK,
+        "The certificate of a real server expires within `expiry_warning`, or has expired.",
+        "Clients that verify it fail once it has expired.",
+        "Renew the certificate on that server.",
+        stops_ready=False,
+    )
     SYN_FLOOD = _Facts(
         Cost.RISK,
         "SYNs arrive faster than `syn_proxy above` allows.",
@@ -316,6 +380,14 @@ class ProblemKind(_Facts, Enum):
         "New connections fail when it is full.",
         "Raise net.netfilter.nf_conntrack_max.",
         alert="ConntrackFull",
+    )
+    TABLE_FULL = _Facts(
+        Cost.RISK,
+        "The kernel's table of neighbours or of tracked connections is full, or nearly so.",
+        "New clients may be dropped.",
+        "Raise gc_thresh3 in net.ipv4.neigh.default and net.ipv6.neigh.default for neighbours, "
+        "or net.netfilter.nf_conntrack_max for conntrack.",
+        stops_ready=False,
     )
     SYNC_CUTS = _Facts(
         Cost.RISK,

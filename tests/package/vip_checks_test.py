@@ -29,6 +29,15 @@ def follows_nginx(pair):
     pair.wait_for(pair.lb1)
 
 
+def sees_its_vip(master):
+    """Let nginx listen only where the check asks."""
+    edit = "sed -i '{}' /etc/nginx/sites-available/default; systemctl restart nginx"
+    master.shell(edit.format("s/listen 80/listen 127.0.0.1:80/"))
+    wait_until(lambda: "but not at the VIP" in master.say("lvskeeper status"), pause=0.5)
+    master.shell(edit.format("s/listen 127.0.0.1:80/listen 80/"))
+    master.wait_until_well()
+
+
 def test_the_vip_follows_nginx_with_the_package_and_with_the_drop_in(package):
     with installed_pair(package, "keepalived") as pair:
         pair.reset()
@@ -37,6 +46,7 @@ def test_the_vip_follows_nginx_with_the_package_and_with_the_drop_in(package):
             director.configure(TEXT)
             director.restart()
         follows_nginx(pair)
+        sees_its_vip(pair.lb1)
         for director in pair.both:
             director.shell(
                 "systemctl disable --now lvskeeper; mkdir -p /etc/keepalived;"

@@ -3,7 +3,7 @@
 Nothing here moves an address: the directors usually share such a mistake.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple, final
 
@@ -18,9 +18,9 @@ MACHINE_PORTS: Final = frozenset({
 FIRST_DYNAMIC_PORT: Final = 32768
 FIRST_CALL_PORT: Final = 1024
 """Above it, telephony and the like open UDP ports for as long as one call lasts."""
-START_TIME: Final = 60.0
+START_DELAY: Final = 60.0
 """Seconds in which programs start or stop after a transition or a reload."""
-TRIAL_TIME: Final = 600.0
+TRIAL_DELAY: Final = 600.0
 """Seconds after which a later program on all addresses is no longer an operator's trial."""
 
 
@@ -65,6 +65,21 @@ def is_admin_port(port: Port, vips: Collection[Address], listeners: Iterable[Lis
     )
 
 
+def vip_to_probe(
+    port: Port, held: Sequence[Address], vips: Collection[Address], listeners: Collection[Listener]
+) -> Address | None:
+    """Return at which of the *held* VIPs to try a *port* that passes a check at loopback.
+
+    *vips* are all that depend on that check; the service needs only one of them. A TCP socket
+    there is proof enough, but a UDP socket may reply from another address.
+    """
+    if any(listens_at(port, vip, listeners) for vip in vips):
+        served = (vip for vip in held if listens_at(port, vip, listeners))
+        return next(served, None) if port.is_udp else None
+    is_running = any(found.port == port for found in listeners)
+    return held[0] if is_running and not is_admin_port(port, vips, listeners) else None
+
+
 @final
 class ServedPorts:
     """The ports that have listened at the VIPs of a master, to notice when one has gone."""
@@ -77,7 +92,7 @@ class ServedPorts:
 
     def restart(self, *, is_takeover: bool) -> None:
         """Forget all ports. A take-over finds the programs that were meant to serve."""
-        self._counts_from, self._first_delay = {}, 0.0 if is_takeover else START_TIME
+        self._counts_from, self._first_delay = {}, 0.0 if is_takeover else START_DELAY
 
     def gone(
         self, listeners: AbstractSet[Listener], vips: Collection[Address], now: float
@@ -86,7 +101,7 @@ class ServedPorts:
         first_delay, self._first_delay = self._first_delay, None
         for found in listeners - self._counts_from.keys():
             if _is_lasting(found.port):
-                delay = START_TIME if any(found.address) else TRIAL_TIME
+                delay = START_DELAY if any(found.address) else TRIAL_DELAY
                 self._counts_from[found] = now + (delay if first_delay is None else first_delay)
         gone = {}
         for old in sorted(self._counts_from.keys() - listeners):

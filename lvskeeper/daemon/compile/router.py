@@ -121,6 +121,7 @@ def compile_router(
         sync_instance=vrrp.synced_instance or _followed(config, vrrp),
         hold=config.state_sync.hold if config.state_sync else 0.0,
         needs_connections=serves and config.state_sync is not None,
+        has_virtual_servers=bool(config.served),
         needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
     instances = tuple(_with_scripted_states(spec, vrrp))

@@ -43,6 +43,7 @@ _PARTS: Final = frozenset(
     {
         "instances", "groups", "scripts", "checks", "files", "processes", "static_addresses",
         "static_routes", "static_policies", "bfd_sessions", "resources", "stop_time",
+        "has_virtual_servers",
     }
 )  # fmt: skip
 _SPEC: Final[dict[str, Meaning]] = {

@@ -32,6 +32,7 @@ from lvskeeper.daemon.router.tracking.doubts import Doubts
 from lvskeeper.daemon.router.tracking.script_hosts import ScriptHosts
 from lvskeeper.daemon.router.tracking.service_tracking import ServiceTracking
 from lvskeeper.daemon.router.tracking.trackers import Trackers
+from lvskeeper.daemon.router.tracking.vip_ports import VipPorts
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.older_kernels import time_since_boot
@@ -63,6 +64,7 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         sessions,
         Doubts(shared, trackers, sessions),
         ServiceTracking(shared),
+        VipPorts(shared, trackers),
         SilentLinks(shared),
         Resources(shared),  # at a stop, they end before the peer is asked to take over
         inquiry,

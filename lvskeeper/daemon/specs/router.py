@@ -263,6 +263,7 @@ class RouterSpec(Struct, frozen=True):
     needs_connections: bool = False
     needs_orders: bool = False
     """Whether a backup needs its master's connections, and its orders, before it preempts."""
+    has_virtual_servers: bool = False
     watch: WatchConfig | None = None
     resources: tuple[ResourceConfig, ...] = ()
     stop_time: float = 0.0

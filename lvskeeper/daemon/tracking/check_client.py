@@ -84,10 +84,14 @@ class CheckClient:
     def _on_verdict(self, verdict: CheckVerdict) -> None:
         if (run := self._open.get(verdict.number)) is not None:
             self.abandon(verdict.number)
-            self.unrun.pop(run.name, None)
-            self.diagnoses.pop(run.name, None)
-            if verdict.diagnosis is not None:
-                self.diagnoses[run.name] = verdict.diagnosis
-            if verdict.well is None:
-                self.unrun[run.name] = verdict.reason
+            if run.name:
+                self._note(run.name, verdict)
             run.on_verdict(verdict)
+
+    def _note(self, name: str, verdict: CheckVerdict) -> None:
+        self.unrun.pop(name, None)
+        self.diagnoses.pop(name, None)
+        if verdict.diagnosis is not None:
+            self.diagnoses[name] = verdict.diagnosis
+        if verdict.well is None:
+            self.unrun[name] = verdict.reason

@@ -58,7 +58,7 @@ def _sockets(protocol: int, state: int, file: str) -> list[tuple[Address, int]]:
 
 
 def _from_netlink(protocol: int, state: int) -> Iterator[tuple[bytes, int]]:
-    """This takes a hundredth of the time of /proc, which also walks the table of connections."""
+    """Ask sock_diag; /proc takes far longer, because it also walks the table of connections."""
     channel = NetlinkChannel(partial(KernelSocket, protocol=_NETLINK_SOCK_DIAG))
     with contextlib.closing(channel):
         for family, size in _ADDRESS_SIZES.items():

@@ -176,3 +176,28 @@ class VipRefused(Event, frozen=True):
     what: Annotated[str, "the refused entry"]
     reason: Annotated[str, "error of the kernel"]
     hint: Annotated[str, "what to do"]
+
+
+@final
+class VipNotServed(Event, frozen=True):
+    """A tracked check passes at a loopback address, but its service fails at the master's VIP."""
+
+    NAME: ClassVar = "vip_not_served"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Follow the instruction in `hint`."
+    instance: Annotated[str, "name of the instance"]
+    track: Annotated[str, "the check"]
+    reason: Annotated[str, "the probe of the VIP, and how it has failed"]
+    hint: Annotated[str, "what to do"]
+
+
+@final
+class VipPortGone(Event, frozen=True):
+    """A port that listened at the master's VIP has closed, and all trackers pass."""
+
+    NAME: ClassVar = "vip_port_gone"
+    LEVEL: ClassVar = Level.ERROR
+    CURE: ClassVar = "Start that program, and track it. If it is meant to be off, reload."
+    instance: Annotated[str, "name of the instance"]
+    port: Annotated[str, "protocol and port"]
+    address: Annotated[str, "the VIP"]

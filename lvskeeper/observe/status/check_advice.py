@@ -5,6 +5,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from lvskeeper.core.health.causes import Cause, Diagnosis, Refusal
+from lvskeeper.core.vrrp.served_ports import DNS, Port
 from lvskeeper.observe.status.text_table import in_words
 
 _LOG_IN: Final = (
@@ -36,6 +37,9 @@ _USUAL: Final[dict[str, str]] = {
     Cause.OTHER_DIGEST: "The `digest` is that of another page: correct it, or use `status_code` "
     "if pages change.",
 }
+_NAME_SERVERS: Final = (
+    "Unbound needs `interface-automatic: yes`, and dnsmasq `bind-dynamic` for `bind-interfaces`."
+)
 _LOOPBACK: Final = {4: "127.0.0.1", 6: "::1"}
 
 
@@ -57,6 +61,16 @@ def check_advice(
             "port, use UDP_CHECK or DNS_CHECK."
         )
     return _USUAL.get(diagnosis.cause, "")
+
+
+def vip_advice(port: Port, vip: str, *, is_listening: bool) -> str:
+    """Return the next step for a service that passes its check at loopback, but not at *vip*."""
+    if is_listening:
+        advice = f"A program has {port} there, so its replies may leave from another address: let "
+        advice += f"it reply from {vip}, and let the firewall pass that."
+    else:
+        advice = f"Let the program listen on {port} of all addresses, or also of {vip}."
+    return f"{advice} {_NAME_SERVERS}" if port.number == DNS else advice
 
 
 def _for_refusal(refusal: Refusal, port: str, vips: Collection[str]) -> str:

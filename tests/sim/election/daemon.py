@@ -147,7 +147,7 @@ class Interfaces(Component):
             self._daemon.machine.impaired_at = self._loop.time() if effect.impairments else None
 
 
-_KERNEL_ONLY = ("BfdSessions", "Notifications", "Trackers", "VipFirewallManager")
+_KERNEL_ONLY = ("BfdSessions", "Notifications", "Trackers", "VipFirewallManager", "VipPorts")
 _STAND_INS = dict.fromkeys(_KERNEL_ONLY, lambda shared, *_: Component(shared))
 
 

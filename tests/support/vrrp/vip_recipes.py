@@ -112,7 +112,7 @@ class Recipe(NamedTuple):
 
     def ask(self, client, address=VIP):
         """Return the own address of the machine that answers; None without an answer."""
-        with contextlib.suppress(OSError, dns.exception.Timeout):
+        with contextlib.suppress(OSError, dns.exception.Timeout, dns.query.UnexpectedSource):
             return inside(client.name, lambda: self.request(address, self.port))
 
 

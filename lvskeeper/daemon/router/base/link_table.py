@@ -128,6 +128,15 @@ class LinkTable:
         link = self._links.get(index)
         return link.name if link else ""
 
+    def networks(self) -> set[str]:
+        """Return the interfaces with a global address, except bridges and virtual devices."""
+        return {
+            link.name
+            for index, link in self._links.items()
+            if link.name != "lo" and link.kind not in {"bridge", "dummy", "macvlan", "ipvlan"}
+            if any(not present.scope for present in self._addresses.get(index, {}).values())
+        }
+
     def has_mac(self, mac: bytes) -> bool:
         """Return whether an interface has *mac*."""
         return any(link.mac == mac for link in self._links.values())

@@ -1,0 +1,164 @@
+"""A master says so if its checks pass and its VIP is not served, and keeps the VIP."""
+
+import contextlib
+import socket
+import subprocess
+import time
+
+import pytest
+from support.networks.forwarding_net import forwarding_network
+from support.vrrp.vip_recipes import RECIPES, VIP, manual_file, start_upstream
+from support.vrrp.vip_site import Director
+from support.waiting import wait_until
+
+from lvskeeper.daemon.router.tracking.vip_ports import FIRST_PROBE_DELAY, PROBE_INTERVAL
+from lvskeeper.kernel.netlink.channel import NetlinkError
+from lvskeeper.kernel.network import listeners
+from lvskeeper.lab.netns import inside, set_sysctls
+from lvskeeper.observe.status.problem_list import list_problems
+
+pytestmark = pytest.mark.root
+
+WEB = manual_file("haproxy")
+UNBOUND = """server:
+    username: ""
+    chroot: ""
+    pidfile: ""
+    use-syslog: no
+    module-config: iterator
+    access-control: 0.0.0.0/0 allow
+    local-data: "router.home.arpa. A 192.0.2.1"
+"""
+
+
+@pytest.fixture
+def one(tmp_path):
+    with forwarding_network() as hosts:
+        director = Director(RECIPES["dns"], hosts, "one", tmp_path)
+        director.hosts = hosts
+        with director.daemon:
+            yield director
+
+
+def start(one, text):
+    one.daemon.file.write_text(text)
+    one.daemon.start()
+    one.daemon.wait_for("vrrp_state_changed", new="MASTER")
+    return time.monotonic()
+
+
+def run(one, program, text):
+    file = one.daemon.file.with_name(program)
+    file.write_text(text)
+    options = {"unbound": "-dc", "haproxy": "-db -f"}[program].split()
+    process = one.host.popen([program, *options, str(file)], stderr=subprocess.DEVNULL)
+    wait_until(lambda: f"pid={process.pid}," in one.host.run(["ss", "-lntup"]).stdout)
+    return process
+
+
+def haproxy(one, *binds):
+    lines = "".join(f" bind {bind}\n" for bind in binds)
+    return run(one, "haproxy", f"frontend web\n mode http\n{lines} monitor-uri /healthz\n")
+
+
+def kinds(one):
+    return [problem.kind.label for problem in list_problems(one.snapshot())]
+
+
+def wait_for_the_first_probe(one):
+    one.wait_for_adverts(int(FIRST_PROBE_DELAY) + 3)
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        ("", "connection refused"),
+        pytest.param(
+            "interface: 0.0.0.0", "may leave from another address", marks=pytest.mark.long
+        ),
+    ],
+)
+def test_the_guide_with_an_unbound_that_does_not_serve_the_vip(one, tmp_path, line, words):
+    start_upstream(one.hosts, tmp_path)
+    unbound = run(one, "unbound", f"{UNBOUND}    {line}\n")
+    mark = start(one, manual_file("dns"))
+    one.says("check dns passes on this machine, but not at the VIP")
+    assert RECIPES["dns"].ask(one.client) is None
+    assert words in one.head()
+    assert "`interface-automatic: yes`" in one.head()
+    assert one.head().splitlines()[0].endswith("Not all clients are served; MASTER; 1 problem")
+    assert 'kind="vip_not_served"' in one.command("metrics")
+    assert not one.daemon.events("vrrp_state_changed", "vrrp_impaired", since=mark)
+    if line:
+        one.daemon.wait_for("vip_not_served", track="check dns")
+    unbound.kill()
+    unbound.wait()
+    one.program.start()
+    one.says("no problem")
+    assert one.serves()
+
+
+@pytest.mark.long
+def test_a_served_vip_gets_one_probe_in_each_interval(one, tmp_path):
+    start_upstream(one.hosts, tmp_path)
+    one.program.start()
+    chain = f"type filter hook input priority 0; iif lo ip daddr {VIP} counter;"
+    one.host.run(["nft", f"table ip count {{ chain in {{ {chain} }}; }}"])
+    start(one, manual_file("dns"))
+    one.wait_for_adverts(int(PROBE_INTERVAL) + 15)
+    assert "packets 2 " in one.host.run(["nft", "list table ip count"]).stdout
+    assert not kinds(one)
+
+
+def test_a_port_that_has_gone_is_a_problem_until_a_reload(one):
+    process = haproxy(one, ":80")
+    start(
+        one, "vrrp_instance" + WEB.partition("vrrp_instance")[2].partition("track_check")[0] + "}"
+    )
+    one.wait_for_adverts(2)
+    assert not kinds(one)
+    process.kill()
+    one.says(f"nothing listens on TCP port 80 at {VIP} any more")
+    assert kinds(one) == ["vip_port_gone"]
+    one.daemon.wait_for("reload_applied", since=one.daemon.reload())
+    assert not kinds(one)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("case", "expected"),
+    [("loopback", ["vip_not_served"]), ("admin port", []), ("gateway", []), ("no_accept", [])],
+)
+def test_a_port_at_loopback_is_wrong_only_if_the_vip_is_meant_for_it(one, case, expected):
+    haproxy(one, "127.0.0.1:80", *[":8080"] * (case == "admin port"))
+    set_sysctls(one.host.name, {"ipv4/ip_forward": str(int(case == "gateway"))})
+    start(one, WEB.replace("interface", "no_accept\ninterface") if case == "no_accept" else WEB)
+    wait_for_the_first_probe(one)
+    assert [kind for kind in kinds(one) if kind.startswith("vip_")] == expected
+
+
+def test_a_failed_check_is_the_only_problem_of_its_stopped_program(one):
+    process = haproxy(one, ":80")
+    start(one, WEB)
+    one.wait_for_adverts(2)
+    process.kill()
+    one.says("master although it is impaired")
+    assert kinds(one) == ["unhealthy_master"]
+
+
+def test_sock_diag_and_proc_list_the_same_sockets(one, monkeypatch):
+    def refuse(*_):
+        raise NetlinkError(2)
+
+    def read():
+        with contextlib.ExitStack() as stack:
+            for address, family in (("127.0.0.1", socket.AF_INET), ("::", socket.AF_INET6)):
+                stack.enter_context(socket.create_server((address, 81), family=family))
+            udp = stack.enter_context(socket.socket(socket.AF_INET6, socket.SOCK_DGRAM))
+            udp.bind(("::ffff:192.0.2.1", 53))
+            return listeners.tcp_listeners(), listeners.udp_listeners()
+
+    expected = [(bytes((127, 0, 0, 1)), 81), (bytes(16), 81)], [(bytes((192, 0, 2, 1)), 53)]
+    assert inside(one.host.name, read) == expected
+    monkeypatch.setattr(listeners, "_from_netlink", refuse)
+    assert inside(one.host.name, read) == expected
