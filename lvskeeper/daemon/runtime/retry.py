@@ -7,6 +7,7 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.errors import NotStoredError, OperatorError, for_operator
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 
 T = TypeVar("T")
