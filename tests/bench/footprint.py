@@ -144,6 +144,17 @@ def https_check() -> list[Row]:
     ]
 
 
+def idle_master() -> list[Row]:
+    text = INSTANCE.replace("192.0.2.100/", "192.0.2.10/")
+    with contextlib.ExitStack() as stack:
+        both = [
+            stack.enter_context(_master(it, text, ON_ONE_PROCESSOR)) for it in (OWN, LAST_RELEASE)
+        ]
+        time.sleep(10)  # the events of the start are stored by then
+        seconds = costs(both, lambda _: time.sleep(45))
+    return [against_release("45 s as master of an idle VIP", seconds, 1.15)]
+
+
 def haproxy_file() -> list[Row]:
     text = manual_file("haproxy").replace("HTTP_GET {", "HTTP_GET {\nconnect_port 8080")
     theirs = _master_memory(KEEPALIVED, _with_curl(text, "http://127.0.0.1:8080/healthz"))
@@ -161,6 +172,7 @@ def main() -> None:
         access_list,
         partial(memory, "memory with one VRRP instance, MB", INSTANCE),
         partial(memory, "memory with that and 8 real servers, MB", pair),
+        idle_master,
         https_check,
         haproxy_file,
     ):
