@@ -7,6 +7,7 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.ipvs.types import Family, Protocol
+from lvskeeper.sysctl_command import sysctl_command
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
 
@@ -61,7 +62,7 @@ _MARKS: Final = (
 )
 """How the names of a program's own tables and chains begin."""
 FIREWALLD_CONF: Final = "/etc/firewalld/firewalld.conf"
-TRACK: Final = "sysctl -w net.ipv4.vs.conntrack=1"
+TRACK: Final = sysctl_command({"net.ipv4.vs.conntrack": 1})
 """Lets connection tracking know the connections of plain NAT."""
 _ESTABLISHED: Final = "-m conntrack --ctstate RELATED,ESTABLISHED"
 

@@ -13,6 +13,7 @@ from lvskeeper.core.health.spec import (
     ProbeResult,
     Tunnel,
 )
+from lvskeeper.sysctl_command import QUIET_ARP, of_device, sysctl_command
 from lvskeeper.units import Address, format_address
 
 ANSWER_TIMEOUT: Final = 1.0
@@ -98,12 +99,9 @@ def _add_address(way: ForwardingPath) -> str:
     vip = format_address(way.address)
     if len(way.address) == 16:
         return f"ip address add {vip}/128 dev lo"
-    silent = "net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2"
-    if way.tunnel is Tunnel.NONE:
-        return f"sysctl -w {silent} && ip address add {vip}/32 dev lo"
-    device = _device(way)
-    filters = f"net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.{device}.rp_filter=0"
-    return f"sysctl -w {silent} {filters} && ip address add {vip}/32 dev lo"
+    devices = () if way.tunnel is Tunnel.NONE else ("all", _device(way))
+    filters = {of_device(device, "rp_filter"): 0 for device in devices}
+    return f"{sysctl_command(QUIET_ARP | filters)} && ip address add {vip}/32 dev lo"
 
 
 def _device(way: ForwardingPath) -> str:

@@ -6,9 +6,10 @@ from lvskeeper.core.firewall.programs import Direction, Program, Traffic, comman
 from lvskeeper.core.ipvs.types import Family, Protocol
 from lvskeeper.core.trace.path import Path
 from lvskeeper.core.trace.steps import TCP, Endpoint, Machine, RuleDrop
+from lvskeeper.sysctl_command import of_device, sysctl_command
 from lvskeeper.units import Address, format_address
 
-CONNTRACK: Final = "sysctl -w net.netfilter.nf_conntrack_max=1048576"
+CONNTRACK: Final = sysctl_command({"net.netfilter.nf_conntrack_max": 1048576})
 ETHERNET: Final = 1500
 """The usual MTU."""
 _ZONE: Final = "filter_IN_"
@@ -22,7 +23,7 @@ def on(server: Endpoint | None, command: str) -> str:
 
 def rp_filter(device: str) -> str:
     """Return the command that makes the reverse-path filter of *device* loose."""
-    return f"sysctl -w net.ipv4.conf.{device}.rp_filter=2"
+    return sysctl_command({of_device(device, "rp_filter"): 2})
 
 
 def route(target: Address) -> str:
@@ -58,6 +59,11 @@ def listening(server: Endpoint | None, protocol: int) -> str:
     """Return the command that shows whether a program listens on the real server."""
     port = server.port if server else "PORT"
     return on(server, f"ss -{'t' if protocol == TCP else 'u'}lnp sport = :{port}")
+
+
+def unread(service: Endpoint) -> str:
+    """Return the command that shows whether a program on this machine reads its requests."""
+    return f"ss -tanp sport = :{service.port}"
 
 
 def silent(path: Path) -> str:

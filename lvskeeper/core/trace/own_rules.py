@@ -3,6 +3,7 @@
 from typing import Final
 
 from lvskeeper.core.trace.steps import RuleDrop
+from lvskeeper.sysctl_command import sysctl_command
 
 _HOLD: Final = "connections of before a take-over wait for the state of the other director"
 _SPARE: Final = "(raise the limit, or add the client to `no_track`)"
@@ -23,7 +24,7 @@ _REASONS: Final = (
      "(remove defence_frag_drop, or lower the client's MTU)"),
     ("held_", _HOLD, "(wait some seconds)"),
     ("synproxy", "`syn_proxy` accepts only the answer to its SYN cookie",
-     "sysctl -w net.netfilter.nf_conntrack_tcp_loose=1"),
+     sysctl_command({"net.netfilter.nf_conntrack_tcp_loose": 1})),
     ("_resets ", "`on_server_down reset` disconnects the clients of a failed real server",
      "(let the client connect again; `lvskeeper status rs` shows why the server is down)"),
     ("_handshakes ", "`redispatch` hides the first refusal of a real server from its client",

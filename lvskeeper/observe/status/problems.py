@@ -4,11 +4,11 @@ from typing import TypeAlias, assert_never
 
 from lvskeeper.observe.events.catalogue import SysctlWrong, UpkeepFailed
 from lvskeeper.observe.events.vips import VipRefused
-from lvskeeper.observe.events.vrrp import SchedulingFailed
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.sysctl_command import sysctl_command
 
-ProblemEvent: TypeAlias = UpkeepFailed | SysctlWrong | VipRefused | SchedulingFailed | ProblemView
+ProblemEvent: TypeAlias = UpkeepFailed | SysctlWrong | VipRefused | ProblemView
 
 
 def view_problem(event: ProblemEvent) -> ProblemView:
@@ -20,12 +20,8 @@ def view_problem(event: ProblemEvent) -> ProblemView:
             return ProblemView.of(ProblemKind.KERNEL_REFUSES, message, hint)
         case SysctlWrong(sysctl=name, value=value, wanted=wanted, consequence=consequence):
             text = f"{name} is {value}, not {wanted}: {consequence}"
-            return ProblemView.of(ProblemKind.KERNEL_REFUSES, text, f"sysctl -w {name}={wanted}")
+            return ProblemView.of(ProblemKind.KERNEL_REFUSES, text, sysctl_command({name: wanted}))
         case VipRefused(instance=instance, what=what, reason=reason, hint=hint):
             return ProblemView.of(ProblemKind.KERNEL_REFUSES, f"{what}: {reason}", hint, instance)
-        case SchedulingFailed(what=what, reason=reason):
-            return ProblemView.of(
-                ProblemKind.KERNEL_REFUSES, f"the router process runs without {what}: {reason}"
-            )
         case _:
             assert_never(event)

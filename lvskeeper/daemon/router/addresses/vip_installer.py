@@ -34,6 +34,7 @@ from lvskeeper.kernel.netlink.rtnetlink_changes import (
 from lvskeeper.kernel.netlink.rtnetlink_codec import comparable
 from lvskeeper.kernel.network.secondaries import keeps_secondaries, kept_secondaries
 from lvskeeper.kernel.system.safe_paths import remove
+from lvskeeper.sysctl_command import of_device, sysctl_command
 from lvskeeper.units import Address
 
 STATE_FILE: Final = "router.json"
@@ -177,10 +178,11 @@ class VipInstaller:
         routes = tuple(chain(*(held.routes for held in self._held.values())))
         with kept_secondaries([device]):
             if not keeps_secondaries(device):
+                command = sysctl_command({of_device(device, "promote_secondaries"): 1})
                 raise OperatorError(
                     f"{ahead[0]} comes before the machine's own address, and cannot be moved",
                     status=ExitStatus.KERNEL,
-                    hint=f"Set net.ipv4.conf.{device}.promote_secondaries=1, and restart.",
+                    hint=f"Run `{command}`, and restart.",
                 )
             removals = map(DeleteAddress, reversed(ahead))
             self._client.apply([*removals, *self._additions(Holdings(ahead, routes))])
