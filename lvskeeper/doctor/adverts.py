@@ -7,15 +7,16 @@ from collections.abc import Iterator
 from typing import Final
 
 from lvskeeper.core.vrrp.wire.auth import AH_SHAPE
-from lvskeeper.core.vrrp.wire.disagreement import listed_addresses, of_other_vrid
+from lvskeeper.core.vrrp.wire.disagreement import Disagreement, listed_addresses, of_other_vrid
 from lvskeeper.core.vrrp.wire.packet import AH, NO_VRID, VRRP
 from lvskeeper.core.vrrp.wire.validate import Received, Reject
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
-from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, sampled, warning
+from lvskeeper.doctor.findings import Finding, Master, Needs, Router, ok, problem, sampled, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.network.interfaces import find_interface
 from lvskeeper.kernel.network.vrrp_socket import Receiver
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
 MAX_LINKS: Final = 16
@@ -23,11 +24,16 @@ MAX_LINKS: Final = 16
 
 
 def virtual_routers(
-    needs: Needs, network: Network, seconds: float, silent: set[Router] | None = None
+    needs: Needs,
+    network: Network,
+    seconds: float,
+    silent: set[Router] | None = None,
+    masters: list[Master] | None = None,
 ) -> Iterator[Finding]:
     """Receive adverts for *seconds*, and yield the virtual routers that send them.
 
-    It adds to *silent* the routers for which another master would have been received, but was not.
+    It adds to *silent* the routers for which another master would have been received, but was not,
+    and to *masters* the other directors that are master.
     """
     if seconds <= 0:
         return
@@ -44,8 +50,15 @@ def virtual_routers(
     except OperatorError as error:
         yield warning("VRRP", error.message, f"({error.hint})" if error.hint else "")
         return
+    below = {router.vmac: router.device for router in needs.routers}
+    adverts = {(below.get(key[0], key[0]), *key[1:]): advert for key, advert in adverts.items()}
+    routers = {(router.device, router.family, router.vrid): router for router in needs.routers}
     for (device, family, vrid, source), received in sorted(adverts.items()):
-        yield _examine(needs, network, (device, family, vrid), source, received)
+        router = routers.get((device, family, vrid))
+        yield _examine(needs, network, device, router, received)
+        is_master = received.message.priority > 0 and not network.device_of(source)
+        if masters is not None and router and is_master:
+            masters.append(Master(router, source, listed_addresses(received)))
     others = {where[:3] for where in adverts if not network.device_of(where[3])}
     listed = {address for advert in adverts.values() for address in listed_addresses(advert)}
     if silent is not None:
@@ -92,23 +105,11 @@ def _is_advert(received: Received) -> bool:
 
 
 def _examine(
-    needs: Needs,
-    network: Network,
-    where: tuple[str, int, int],
-    source: Address,
-    received: Received,
+    needs: Needs, network: Network, device: str, router: Router | None, received: Received
 ) -> Finding:
-    device, _, vrid = where
+    vrid, source = received.vrid, received.source
     who = f"VRID {vrid} on {device} from {format_address(source)}, priority "
     who += str(received.message.priority)
-    router = next(
-        (
-            router
-            for router in needs.routers
-            if (router.device, router.family, router.vrid) == where
-        ),
-        None,
-    )
     if network.device_of(source):
         return ok("VRRP", f"{who}: this machine itself")
     listed = listed_addresses(received)
@@ -116,16 +117,20 @@ def _examine(
         for other in needs.routers:
             if other.device == device and (both := listed & other.addresses):
                 found = of_other_vrid(other.name, other.vrid, received, min(both))
-                return problem("VRRP", found.text, f"({found.hint})")
+                return _rejected(found, other)
         return ok("VRRP", f"{who}: used by another virtual router")
     assert needs.router is not None
     (config,) = (config for config in needs.router.instances if config.spec.name == router.name)
     runtime = InstanceRuntime(config)
     result = runtime.validate(received, NO_ADDRESS, time.time())
     if isinstance(result, Reject):
-        found = runtime.explain(received, result)
-        return problem("VRRP", found.text, f"({found.hint})")
+        return _rejected(runtime.explain(received, result), router)
     return _peer(router, source, listed, who)
+
+
+def _rejected(found: Disagreement, router: Router) -> Finding:
+    finding = problem("VRRP", found.text, f"({found.hint})")
+    return finding.about(ProblemKind.ADVERTS_REJECTED, router.name)
 
 
 def _peer(router: Router, source: Address, theirs: frozenset[Address], who: str) -> Finding:

@@ -9,7 +9,7 @@ from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, Tun
 from lvskeeper.core.health.vip_findings import ANSWER_TIMEOUT, VipFinding, comparisons, find_cause
 from lvskeeper.core.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem, sampled, warning
+from lvskeeper.doctor.findings import Finding, Needs, note, ok, problem, sampled, warning
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.device_programs import detach, read_filters
 from lvskeeper.kernel.bpf.obstacles import devices_toward, find_obstacles, receiving_devices
@@ -44,7 +44,7 @@ def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
         return
     yield from sampled("real servers", MAX_SERVERS, len(checks), "with DR or TUN")
     try:
-        wrong, offers = asyncio.run(_examine(checks[:MAX_SERVERS]))
+        wrong, offers, passed = asyncio.run(_examine(checks[:MAX_SERVERS]))
     except OperatorError as error:
         text = f"real servers with DR or TUN cannot be checked as clients use them: {error.message}"
         yield warning("real servers", text, f"({error.hint})" if error.hint else "")
@@ -56,8 +56,11 @@ def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
             f"clients of {format_address(check.probed_address)} get no answer from {server}: "
             f"{finding.text}",
             f"(on {server}: {finding.command.strip('()')})",
-        )
-    if not wrong:
+        ).verbatim()
+    if unclear := len(checks[:MAX_SERVERS]) - passed - len(wrong):
+        text = f"{unclear} with DR or TUN answer neither at the virtual nor at their own address"
+        yield note("real servers", text)
+    elif not wrong:
         yield ok("real servers", "those with DR or TUN answer at the virtual address")
     links = {link.index: link for link in network.links.values()}
     for check, (mss, device) in offers.items():
@@ -111,10 +114,11 @@ def _way(server: RealServerSpec, vip: Address) -> ForwardingPath | None:
 
 async def _examine(
     checks: list[CheckSpec],
-) -> tuple[Mapping[CheckSpec, VipFinding], Mapping[CheckSpec, tuple[int, int]]]:
+) -> tuple[Mapping[CheckSpec, VipFinding], Mapping[CheckSpec, tuple[int, int]], int]:
     """Return the causes for checks that fail at the VIP but pass at the server's own address.
 
-    Also return for each tunnel the MSS of its server, and the device that leads there.
+    Also return for each tunnel the MSS of its server and the device that leads there, and the
+    number of checks that have not failed.
     """
     found = ways_out({check.address for check in checks})
     ways = devices_toward(found)
@@ -149,7 +153,8 @@ async def _examine(
         for check, result in results.items()
         if result.offer and check.way and check.way.tunnel is not Tunnel.NONE
     }
-    return {check: cause for check, cause in causes.items() if cause is not None}, offers
+    wrong = {check: cause for check, cause in causes.items() if cause is not None}
+    return wrong, offers, len(checks) - len(failed)
 
 
 def _refuses(programs: VipCheckPrograms, check: CheckSpec) -> bool:

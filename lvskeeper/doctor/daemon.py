@@ -1,8 +1,9 @@
 """What the running daemon lacks, and whether the service or one of its processes keeps dying."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
+from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.doctor.findings import Finding, carried, problem, warning
 from lvskeeper.doctor.weights import weights
@@ -10,6 +11,7 @@ from lvskeeper.observe.problem_kinds import TO_DOCTOR, Cost, ProblemKind
 from lvskeeper.observe.status.problem_list import OFTEN, ProblemEntry, list_problems
 from lvskeeper.observe.status.problem_text import headline
 from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot
+from lvskeeper.sysctl_command import settings_of
 from lvskeeper.units import format_count
 
 _TOPICS: Final = {
@@ -27,10 +29,8 @@ _BETWEEN: Final = frozenset({"activating", "deactivating"})
 
 def running(snapshot: Snapshot) -> Iterator[Finding]:
     """Yield what a running daemon reports about itself."""
-    for entry in list_problems(snapshot):
-        is_outage = entry.cost is Cost.OUTAGE and not entry.is_ordered
-        report = problem if entry.kind.is_defect or is_outage else warning
-        yield report(_TOPICS.get(entry.kind, "daemon"), headline(entry), _step(entry, snapshot))
+    rules = (*(snapshot.director.blocking if snapshot.director else ()), *snapshot.peers_blocked)
+    yield from (finding_of(entry, rules) for entry in list_problems(snapshot))
     if snapshot.router is not None:
         yield from weights(snapshot.router.instances)
     sync = snapshot.director.state_sync if snapshot.director else None
@@ -38,10 +38,15 @@ def running(snapshot: Snapshot) -> Iterator[Finding]:
         yield carried(sync)
 
 
-def _step(entry: ProblemEntry, snapshot: Snapshot) -> str:
-    rules = (*(snapshot.director.blocking if snapshot.director else ()), *snapshot.peers_blocked)
-    commands = (rule.command for rule in rules if str(rule) == entry.cause)
-    return next(commands, f"({entry.step.removesuffix(TO_DOCTOR)})")
+def finding_of(entry: ProblemEntry, rules: Iterable[BlockingRule]) -> Finding:
+    """Return a problem of the daemon with the step of ``status``; *rules* may have caused it."""
+    is_outage = entry.cost is Cost.OUTAGE and not entry.is_ordered
+    report = problem if entry.kind.is_defect or is_outage else warning
+    settings = settings_of(entry.step)
+    step = entry.step if settings else f"({entry.step.removesuffix(TO_DOCTOR)})"
+    step = next((rule.command for rule in rules if str(rule) == entry.cause), step)
+    found = report(_TOPICS.get(entry.kind, "daemon"), headline(entry), step)
+    return found.about(entry.kind, settings[0] if settings else entry.subject).verbatim()
 
 
 def restarts(service: Service, age: float | None) -> Iterator[Finding]:

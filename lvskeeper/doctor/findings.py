@@ -4,10 +4,11 @@ The checks are in the other modules of this package. They leave the machine unch
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
+from lvskeeper.core.ipvs.dialect import MAINLINE, Traits
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.daemon.specs.common import Script
@@ -15,8 +16,13 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.specs.web import WebSpec
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import StateSyncView
+from lvskeeper.sysctl_command import settings_of
 from lvskeeper.units import Address, format_count
+
+Cause: TypeAlias = tuple[ProblemKind, str]
+"""The kind and the subject of a problem in the daemon's list."""
 
 
 @final
@@ -24,10 +30,18 @@ class Grade(Enum):
     """Whether a check of the machine has passed, and how bad a failure is."""
 
     OK = "ok"
+    """It was observed to work."""
+    NOTE = "note"
+    """A limit, a guess, or something that could not be observed. It leaves the exit status 0."""
     WARNING = "warning"
     """It works now but may fail later, or it may be intended."""
     PROBLEM = "problem"
     """Something that the configuration needs does not work."""
+
+    @property
+    def published(self) -> str:
+        """Its word in JSON, whose readers take all but ``ok`` for a fault."""
+        return "ok" if self is Grade.NOTE else str(self.value)
 
 
 @final
@@ -40,6 +54,18 @@ class Finding:
     text: str
     command: str = ""
     """Command that corrects the problem, ready to copy; or an instruction in parentheses."""
+    is_verbatim: bool = False
+    """Whether the instruction may end in a command, so that it is printed as it stands."""
+    cause: Cause | None = None
+    """The problem of a running daemon that says the same."""
+
+    def about(self, kind: ProblemKind, subject: str) -> "Finding":
+        """Return this finding as the daemon's problem of *kind* for *subject*."""
+        return replace(self, cause=(kind, subject))
+
+    def verbatim(self) -> "Finding":
+        """Return this finding with an instruction that is printed as it stands."""
+        return replace(self, is_verbatim=True)
 
 
 @final
@@ -71,11 +97,24 @@ class Router:
     interval: float = 1.0
     is_audible: bool = True
     """Whether doctor receives its adverts: not with another group or a virtual device."""
+    vmac: str = ""
+    """Its virtual device, at which the adverts of a master with the same MAC arrive."""
 
     @property
     def advertised(self) -> frozenset[Address]:
         """The addresses in the adverts of a master."""
         return self.addresses - self.excluded
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Master:
+    """Another director whose adverts for *router* arrive."""
+
+    router: Router
+    address: Address
+    listed: frozenset[Address]
+    """The addresses in its adverts."""
 
 
 @final
@@ -87,17 +126,12 @@ class Needs:
     """Whether there is a configuration."""
     ipvs: bool = True
     schedulers: tuple[str, ...] = ()
-    forwards: frozenset[Family] = frozenset()
-    """Address families with plain NAT, whose packets this machine forwards in both directions."""
     fullnat: frozenset[Family] = frozenset()
     """Address families with services that nftables translates."""
     cookies: bool = False
     toa: bool = False
     """Whether real servers get their clients' addresses as a TCP option."""
-    native: bool = False
-    """Whether the kernel itself does FULLNAT and SYN cookies, so that they need nothing else."""
-    checksums: bool = False
-    """Whether the kernel must compute the checksums of IPv6 packets itself."""
+    traits: Traits = MAINLINE
     firewall: bool = False
     """Whether the router has an nftables table, for ``no_accept`` or VMACs."""
     connections: int = 0
@@ -162,6 +196,11 @@ class Needs:
         return f"({hint})" if (hint := self.hints.get(diagnostic)) else "lvskeeper check"
 
     @property
+    def native(self) -> bool:
+        """Whether the kernel itself does FULLNAT and SYN cookies, which then need nothing else."""
+        return self.traits.native_fullnat
+
+    @property
     def devices(self) -> tuple[str, ...]:
         """The interfaces that the configuration names, without duplicates."""
         named = [router.device for router in self.routers]
@@ -169,12 +208,18 @@ class Needs:
         return tuple(dict.fromkeys(device for device in named if device and device != "lo"))
 
 
-_MARKS: Final = {Grade.OK: "ok", Grade.WARNING: "warning", Grade.PROBLEM: "PROBLEM"}
+_MARKS: Final = {Grade.PROBLEM: "PROBLEM"}
+_COLORS: Final = {Grade.WARNING: 33, Grade.PROBLEM: 31}
 
 
 def ok(topic: str, text: str, command: str = "") -> Finding:
     """Return a finding without a problem; its *command* is optional for the operator."""
     return Finding(topic, Grade.OK, text, command)
+
+
+def note(topic: str, text: str, command: str = "") -> Finding:
+    """Return a finding that is neither a fault nor a proof that something works."""
+    return Finding(topic, Grade.NOTE, text, command)
 
 
 def warning(topic: str, text: str, command: str = "") -> Finding:
@@ -193,7 +238,14 @@ def sampled(topic: str, limit: int, total: int, what: str) -> Iterator[Finding]:
     It is no warning, because an operator can do nothing about it.
     """
     if total > limit:
-        yield ok(topic, f"checked only the first {limit:,} of {total:,} {what}")
+        yield note(topic, f"checked only the first {limit:,} of {total:,} {what}")
+
+
+def merged(found: Iterable[Finding], reported: Iterable[Finding]) -> list[Finding]:
+    """Return what doctor has *found*, and what only the daemon has *reported*."""
+    own = dict.fromkeys(found)  # each namespace gives the findings about the whole machine
+    causes = {finding.cause for finding in own} - {None}
+    return [*own, *(finding for finding in reported if finding.cause not in causes)]
 
 
 SYSCTL_FILE: Final = "/etc/sysctl.d/90-lvskeeper.conf"
@@ -205,30 +257,28 @@ def render(findings: Iterable[Finding], *, colors: bool = False) -> str:
     width = max((len(finding.topic) for finding in findings), default=0)
     lines = []
     for finding in findings:
-        mark = f"{_MARKS[finding.verdict]:<8}"
-        if colors and finding.verdict is not Grade.OK:
-            mark = f"\x1b[{33 if finding.verdict is Grade.WARNING else 31}m{mark}\x1b[0m"
+        mark = f"{_MARKS.get(finding.verdict, finding.verdict.value):<8}"
+        if colors and finding.verdict in _COLORS:
+            mark = f"\x1b[{_COLORS[finding.verdict]}m{mark}\x1b[0m"
         lines.append(f"{mark} {finding.topic:<{width}}  {finding.text}")
         if finding.command:
-            lines.append(f"{'':8} {'':<{width}}  -> {_advice(finding.command)}")
-    if settings := [
-        finding.command
-        for finding in findings
-        if finding.command.startswith("sysctl -w ") and finding.verdict is not Grade.OK
-    ]:
-        names = " ".join(
-            dict.fromkeys(word for setting in settings for word in setting.split()[2:])
-        )
+            lines.append(f"{'':8} {'':<{width}}  -> {_advice(finding)}")
+    faults = (finding for finding in findings if finding.verdict in {Grade.WARNING, Grade.PROBLEM})
+    settings = (setting for finding in faults for setting in settings_of(finding.command))
+    if names := ", ".join(dict.fromkeys(settings)):
         lines.append(f"To keep these settings after a reboot, write them to {SYSCTL_FILE}: {names}")
-    ok, *bad = (sum(finding.verdict is verdict for finding in findings) for verdict in Grade)
-    lines.append(", ".join([f"{ok} ok", *map(format_count, bad, ("warning", "problem"))]))
+    ok, notes, *bad = (sum(finding.verdict is verdict for finding in findings) for verdict in Grade)
+    good = f"{ok} ok, {format_count(notes, 'note')}" if notes else f"{ok} ok"
+    lines.append(", ".join([good, *map(format_count, bad, ("warning", "problem"))]))
     return "\n".join(lines)
 
 
-def _advice(command: str) -> str:
+def _advice(finding: Finding) -> str:
     """Return a command as it stands, and an instruction as a sentence without its parentheses."""
-    if not command.startswith("("):
+    if not (command := finding.command).startswith("("):
         return command
+    if finding.is_verbatim:
+        return command[1:-1]
     text = command[1:-1].removesuffix(".")
     return f"{text[:1].upper()}{text[1:]}."
 

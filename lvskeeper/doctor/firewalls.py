@@ -15,6 +15,7 @@ from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.units import NO_ADDRESS, Address
 
 
@@ -31,8 +32,9 @@ def firewalls(needs: Needs) -> Iterator[Finding]:
         if error.status is not ExitStatus.UNSUPPORTED:
             yield warning("firewall", error.message, f"({error.hint})" if error.hint else "")
         return
-    for rule in (*of_clients, *of_peers):
-        yield problem("firewall", str(rule), rule.command)
+    for kind, rules in ((ProblemKind.FIREWALL, of_clients), (ProblemKind.PEER_FIREWALL, of_peers)):
+        for rule in rules:
+            yield problem("firewall", str(rule), rule.command).about(kind, rule.chain)
     for rule in of_scrapes:  # the firewall may be narrower than web_allow on purpose
         yield warning("firewall", str(rule), rule.command)
     if not tables:

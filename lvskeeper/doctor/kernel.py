@@ -13,14 +13,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.core.ipvs.dialect import Dialect, Traits
-from lvskeeper.core.ipvs.types import Family
-from lvskeeper.daemon.director.base.sysctls import (
-    required_by_copies,
-    required_by_fast_path,
-    required_by_redispatch,
-    required_by_udp,
-)
+from lvskeeper.core.ipvs.dialect import Traits
+from lvskeeper.daemon.director.base.sysctls import DIFFERS_FROM_FILE, wanted_sysctls
 from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
@@ -28,17 +22,10 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.capabilities import effective
 from lvskeeper.kernel.system.programs import find_program
-from lvskeeper.kernel.system.sysctls import (
-    CHECKSUMS,
-    ROOT,
-    State,
-    ensure,
-    read_number,
-    recommended_for_fullnat,
-    required_for_fullnat,
-    required_for_replies,
-)
+from lvskeeper.kernel.system.sysctls import ROOT, State, conntrack_table, ensure, read_number
 from lvskeeper.kernel.system.sysctls import Finding as Sysctl
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.sysctl_command import sysctl_command
 
 CLOCK: Final = Path("/sys/devices/system/clocksource/clocksource0")
 SLOW_CLOCKS: Final = frozenset({"hpet", "acpi_pm", "jiffies", "pit"})
@@ -49,8 +36,6 @@ STOP_SAMPLE: Final = "systemctl disable --now conntrackd"
 """Ends the service of the package conntrackd, which no part of lvskeeper uses."""
 
 NEARLY_FULL: Final = 0.8
-SMALL_TABLE: Final = 65536
-"""The kernel's default of ``nf_conntrack_max`` on machines with 1 to 4 GiB."""
 TIME_WAIT_TIMEOUT: Final = 120
 """Seconds that conntrack keeps a closed TCP connection."""
 PROGRAM_TIMEOUT: Final = 10.0
@@ -144,10 +129,9 @@ def of_dialect(needs: Needs) -> Needs:
         return needs  # :func:`dialect` reports the error
     if traits is None or not traits.native_fullnat:
         return needs
-    ipv6 = Family.INET6 in needs.fullnat | needs.forwards
     return replace(
-        needs, native=True, forwards=frozenset(), fullnat=frozenset(), cookies=False, toa=False,
-        connections=0, behind={}, checksums=ipv6 and traits.dialect is Dialect.FORK_V3,
+        needs, traits=traits, fullnat=frozenset(), cookies=False, toa=False, connections=0,
+        behind={},
     )  # fmt: skip
 
 
@@ -213,29 +197,25 @@ def _may_use(feature: str, needs: Needs) -> bool:
 
 def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     """Yield the sysctls that do not have the value that the configuration needs."""
-    wanted = required_for_fullnat(needs.fullnat, cookies=needs.cookies)
-    wanted += required_for_replies(needs.forwards - needs.fullnat)
-    wanted += (CHECKSUMS,) if needs.checksums else ()
-    wanted += required_by_fast_path(needs.director) if needs.director else ()
-    wanted += required_by_redispatch(needs.director) if needs.director and not needs.native else ()
-    wanted += required_by_udp(needs.director) if needs.director and not needs.native else ()
-    advised = required_by_copies(needs.director) if needs.director and not needs.native else ()
-    kept = wanted + advised if needs.manages_sysctls else ()
-    found = ensure(wanted + advised, set_allowed=False, root=root)
-    if needs.fullnat:
-        names = {requirement.name for requirement in wanted}
-        optional = [
-            requirement for requirement in recommended_for_fullnat() if not requirement.at_least
-        ]
-        found += ensure(
-            (requirement for requirement in optional if requirement.name not in names),
-            set_allowed=False,
-            root=root,
-        )
+    if needs.director is None:
+        return
+    wanted = wanted_sysctls(needs.director, needs.traits, needs.connections)
+    kept = wanted.configured + (wanted.needed + wanted.advised if needs.manages_sysctls else ())
+    # :func:`conntrack` judges the table, together with its use.
+    taken = {item.name for item in (*wanted.needed, conntrack_table(needs.connections))}
+    optional = (item for item in wanted.recommended if item.name not in taken)
+    listed = (*wanted.needed, *wanted.advised, *wanted.configured, *optional)
+    # Several features may need the same setting.
+    unique = {(item.name, item.wanted): item for item in reversed(listed)}
+    found = ensure(
+        (item for item in listed if unique[item.name, item.wanted] is item),
+        set_allowed=False,
+        root=root,
+    )
     bad = [finding for finding in found if not finding.ok]
     for finding in bad:
         yield _sysctl(
-            finding, needed=finding.requirement in wanted, kept=finding.requirement in kept
+            finding, needed=finding.requirement in wanted.needed, kept=finding.requirement in kept
         )
     if found and not bad:
         yield ok(
@@ -251,12 +231,15 @@ def _sysctl(finding: Sysctl, *, needed: bool, kept: bool) -> Finding:
         module = "ip_vs" if "/vs/" in finding.requirement.name else "nf_conntrack"
         if kept and not is_loaded(module) and _loadable(module):
             return ok("sysctls", f"{name} comes with {module}; the daemon will set it to {value}")
+        if is_loaded(module) and finding.requirement.consequence == DIFFERS_FROM_FILE:
+            return warning("sysctls", f"this kernel has no {name}", "(correct ipvs_sysctls)")
         return warning("sysctls", f"{name} does not exist yet", f"modprobe {module}")
     if kept:
         return ok("sysctls", f"{name} is {finding.found}; the daemon will set it to {value}")
     text = f"{name} is {finding.found}, not {value}: {finding.requirement.consequence}"
     report = problem if needed else warning
-    return report("sysctls", text, f"sysctl -w {name}={value}")
+    found = report("sysctls", text, sysctl_command({name: value}))
+    return found.about(ProblemKind.KERNEL_REFUSES, f"{name}={value}")
 
 
 def capabilities(needs: Needs) -> Iterator[Finding]:
@@ -286,7 +269,8 @@ def conntrack(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     """Yield whether the connection-tracking table is large enough."""
     if (needs.given or needs.native) and not needs.fullnat:
         return
-    limit = read_number("net/netfilter/nf_conntrack_max", root)
+    table = conntrack_table(needs.connections)
+    limit = read_number(table.name, root)
     count = read_number("net/netfilter/nf_conntrack_count", root)
     if limit is None or count is None:
         if needs.fullnat:
@@ -294,13 +278,15 @@ def conntrack(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
         return
     text = f"{count} of {limit} connections"
     if limit and count >= limit * NEARLY_FULL:
-        yield problem("conntrack", text, f"sysctl -w net.netfilter.nf_conntrack_max={limit * 2}")
+        report = problem if count >= limit else warning
+        found = report("conntrack", text, sysctl_command({table.dotted: limit * 2}))
+        yield found.about(ProblemKind.CONNTRACK_FULL, "")
     elif not 0 < limit < needs.connections:
         yield ok("conntrack", text)
-    elif limit < SMALL_TABLE or 2 * count >= limit:
+    elif not table.met_by(str(limit)) or 2 * count >= limit:
         yield warning(
             "conntrack", f"{text}; the local-address pools may need {needs.connections}",
-            f"sysctl -w net.netfilter.nf_conntrack_max={needs.connections}",
+            sysctl_command({table.dotted: needs.connections}),
         )  # fmt: skip
     else:
         # Two local addresses and three real servers already have more ports than a default table.

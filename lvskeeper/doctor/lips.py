@@ -7,7 +7,8 @@ from typing import Final
 
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.redispatch.refused_lips import FullnatServers, refusals_of
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem, sampled
+from lvskeeper.doctor.findings import Finding, Needs, note, ok, problem, sampled
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import LIPS
 from lvskeeper.probes.from_lips import (
     MAX_CONCURRENT_SERVERS,
@@ -28,13 +29,15 @@ def refused_lips(needs: Needs) -> Iterator[Finding]:
     lips = {server: here for server in chosen if (here := servers.lips_here(server))}
     if not lips:
         text = "none is here now; run doctor on the master to test them at the real servers"
-        yield ok(LIPS, text)
+        yield note(LIPS, text)
         return
     yield from sampled(LIPS, MAX_SERVERS, len(servers.members), "real servers")
     yield from sampled(LIPS, MAX_LIPS, max(map(len, lips.values())), "LIPs")
     verdicts = asyncio.run(_examine(lips))
     for found in refusals_of(verdicts):
-        yield problem(LIPS, found.text, f"({found.hint})")
+        yield problem(LIPS, found.text, f"({found.hint})").about(
+            ProblemKind.LIPS_REFUSED, found.part
+        )
     if verdicts and not any(verdicts.values()):
         yield ok(LIPS, f"all real servers that answer ({len(verdicts)}) accept them")
 

@@ -4,54 +4,111 @@ from collections.abc import Collection, Iterator
 from ipaddress import ip_address
 from typing import Final
 
-from lvskeeper.doctor.findings import SYSCTL_FILE, Finding, Needs, ok, warning
-from lvskeeper.kernel.network.listeners import tcp_listeners
+from lvskeeper.core.health.spec import CheckKind
+from lvskeeper.core.vrrp.served_ports import DNS, Listener, Port, is_admin_port
+from lvskeeper.doctor.findings import SYSCTL_FILE, Finding, Needs, note, ok, warning
+from lvskeeper.kernel.network.listeners import listeners
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.status.text_table import in_words
+from lvskeeper.sysctl_command import dotted, settings_of, sysctl_command
 from lvskeeper.units import Address, format_address, format_endpoint
 
 TOPIC: Final = "programs"
-SSH, DNS = 22, 53
 
 
 def local_programs(needs: Needs) -> Iterator[Finding]:
-    """Yield the TCP ports at the first VIP, and programs that could not start on a backup."""
+    """Yield the ports that listen at the VIPs, and programs that could not start on a backup."""
     if needs.director is not None or not needs.vips:
         return
-    vip, vips = needs.vips[0].address, {place.address for place in needs.vips}
-    listeners = sorted({found for found in tcp_listeners() if found[1] != SSH})
+    vips, found = [place.address for place in needs.vips], service_listeners(needs)
     # Name servers follow the machine's addresses by themselves.
-    bound = [(at, port) for at, port in listeners if at in vips and port != DNS and _to_bind(at)]
-    if bound and not _starts_programs(needs):
-        text = f"a program listens on {format_endpoint(*bound[0])}, and may not start on a backup"
-        yield warning(TOPIC, f"{text}, which lacks that address", _to_bind(bound[0][0]))
-    ports = sorted({port for at, port in listeners if at == vip or not any(at)})
-    text = f"TCP ports at {format_address(vip)}: {in_words([*map(str, ports)]) or 'none'}"
-    text += _elsewhere([found for found in listeners if found[1] not in ports], vips)
-    if not ports and (command := _to_bind(vip)):
-        text += ". If a program should listen there, it is stopped, or could not bind to the VIP"
-        keep = f"add the line {command.split()[-1]} to {SYSCTL_FILE}"
-        yield ok(TOPIC, text, f"(to let it bind on a backup, run `{command}`, and {keep})")
+    bound = [it for it in found if it.address in vips and it.port.number != DNS]
+    if (fixed := next((it for it in bound if _to_bind(it.address)), None)) and (
+        not starts_programs(needs)
+    ):
+        text = f"a program listens on {_endpoint(fixed)}, and may not start on a backup"
+        yield warning(TOPIC, f"{text}, which lacks that address", _to_bind(fixed.address))
+    ports = sorted({it.port for it in found if any(map(it.covers, vips))})
+    where = in_words([*map(format_address, vips)])
+    if ports:
+        yield ok(TOPIC, f"programs listen for {where} at {in_words([*map(str, ports)])}")
+    yield from _elsewhere(needs, [it for it in found if it.port not in ports], found, vips)
+    if not ports:
+        yield _none(needs, found, vips[0], where)
+
+
+def _elsewhere(
+    needs: Needs, apart: list[Listener], found: Collection[Listener], vips: list[Address]
+) -> Iterator[Finding]:
+    """Yield the sockets *apart* from the VIPs; only a master shows whether that stays so."""
+    checked = {port for port in checked_ports(needs) if not is_admin_port(port, vips, found)}
+    apart.sort(key=lambda it: (it.port not in checked, ip_address(it.address).is_loopback))
+    if names := [*dict.fromkeys(map(_endpoint, apart))]:
+        text = f"clients of the VIPs do not reach {in_words(names)}"
+        if apart[0].port in checked:
+            step = "(unless it binds the VIP on a master, let it listen on all addresses)"
+            yield note(TOPIC, f"{text}, although a vrrp_check asks {apart[0].port}", step)
+        else:
+            yield note(TOPIC, text)
+
+
+def _none(needs: Needs, found: Collection[Listener], vip: Address, where: str) -> Finding:
+    text = f"no program listens at {where}"
+    # A program that runs has bound what it wanted, so the sysctl would not change it.
+    if checked := checked_ports(needs):
+        runs = any(it.port in checked for it in found)
     else:
-        yield ok(TOPIC, text)
+        runs = any(
+            not (it.port.number == DNS and ip_address(it.address).is_loopback) for it in found
+        )
+    accepts = any(router.accepts for router in needs.routers)
+    if runs or not accepts or starts_programs(needs) or not (command := _to_bind(vip)):
+        return note(TOPIC, text)
+    keep = f"add the line {settings_of(command)[0]} to {SYSCTL_FILE}"
+    return note(
+        TOPIC,
+        f"{text}. If one should, it is stopped, or could not bind to the VIP",
+        f"(to let it bind on a backup, run `{command}`, and {keep})",
+    )
 
 
-def _elsewhere(listeners: list[tuple[Address, int]], vips: Collection[Address]) -> str:
-    listeners.sort(key=lambda found: ip_address(found[0]).is_loopback)
-    names = [format_endpoint(at, port) for at, port in listeners if at not in vips]
-    return f"; its clients do not reach {in_words(names)}" if names else ""
+def service_listeners(needs: Needs) -> list[Listener]:
+    """Return the sockets that listen, without those that serve the machine itself."""
+    own = {Port(spec.port) for spec in (needs.web, needs.cluster) if spec}
+    checked = checked_ports(needs)
+    return sorted(
+        found
+        for found in listeners()
+        if (found.port.may_serve_clients or found.port in checked) and found.port not in own
+    )
 
 
-def _to_bind(address: Address) -> str:
-    """Return the command that lets programs bind to an absent *address*; empty if they may."""
-    name = f"net/ipv{4 if len(address) == 4 else 6}/ip_nonlocal_bind"
-    return "" if read_number(name) else f"sysctl -w {name.replace('/', '.')}=1"
+def checked_ports(needs: Needs) -> list[Port]:
+    """Return the ports that a tracked ``vrrp_check`` asks at loopback."""
+    checks = needs.router.checks if needs.router else ()
+    ports = {
+        Port(probe.port, probe.kind in {CheckKind.UDP, CheckKind.DNS})
+        for check in checks
+        for probe in check.probes
+        if probe.port and probe.address and ip_address(probe.address).is_loopback
+    }
+    return sorted(ports)
 
 
-def _starts_programs(needs: Needs) -> bool:
+def starts_programs(needs: Needs) -> bool:
     """Return whether programs may start only on the master."""
     if (router := needs.router) is None:
         return False
     notifies = [config.notifies for config in router.instances]
     notifies += (group.notifies for group in router.groups)
     return bool(router.resources) or any(unit.master or unit.any for unit in notifies)
+
+
+def _endpoint(listener: Listener) -> str:
+    return format_endpoint(listener.address, listener.port.number)
+
+
+def _to_bind(address: Address) -> str:
+    """Return the command that lets programs bind to an absent *address*; empty if they may."""
+    name = f"net/ipv{4 if len(address) == 4 else 6}/ip_nonlocal_bind"
+    return "" if read_number(name) else sysctl_command({dotted(name): 1})

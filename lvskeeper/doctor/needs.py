@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.core.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
-from lvskeeper.core.ipvs.types import Family, Forward
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
@@ -27,9 +27,20 @@ from lvskeeper.doctor import cluster, virtual_addresses
 from lvskeeper.doctor import kernel as doctor_kernel
 from lvskeeper.doctor import network as doctor_net
 from lvskeeper.doctor.adverts import virtual_routers
+from lvskeeper.doctor.as_client import as_client
 from lvskeeper.doctor.clients_way import clients_way
 from lvskeeper.doctor.fast_path import fast_path
-from lvskeeper.doctor.findings import Finding, Grade, Needs, Place, Router, ok, problem, warning
+from lvskeeper.doctor.findings import (
+    Finding,
+    Grade,
+    Master,
+    Needs,
+    Place,
+    Router,
+    ok,
+    problem,
+    warning,
+)
 from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.kept_connections import kept_connections
 from lvskeeper.doctor.lips import refused_lips
@@ -62,7 +73,6 @@ def needs_of(
         given=True,
         ipvs=bool(virtuals or director.pools or director.sync),
         schedulers=tuple(sorted({virtual.scheduler for virtual in virtuals})),
-        forwards=frozenset(_families(virtual for virtual in virtuals if _forwards(virtual))),
         fullnat=frozenset(_families(translated)),
         cookies=any(virtual.syn_proxy for virtual in virtuals),
         toa=any(server.toa for virtual in virtuals for server in virtual.servers),
@@ -85,6 +95,7 @@ def needs_of(
                 frozenset(held.address for held in config.addresses) - {*config.spec.addresses},
                 config.spec.interval,
                 not (config.group or config.vmac),
+                config.vmac.name if config.vmac else "",
             )
             for config in instances
         ),
@@ -160,10 +171,6 @@ def _left_alone(
                     yield virtual.name, address
 
 
-def _forwards(virtual: VirtualServerSpec) -> bool:
-    return any(server.forward is Forward.NAT for server in virtual.servers)
-
-
 def _families(virtuals: Iterable[VirtualServerSpec]) -> set[Family]:
     return {key.family for virtual in virtuals for key in virtual.keys}
 
@@ -191,12 +198,17 @@ def examine(
         ):  # fmt: skip
             found += net(needs, network)
         silent: set[Router] = set()
-        of_routers = list(virtual_routers(needs, network, listen, silent))
-        holders = list(virtual_addresses.holders(needs, network, listen, silent))
+        masters: list[Master] = []
+        of_routers = list(virtual_routers(needs, network, listen, silent, masters))
+        holders = list(
+            virtual_addresses.holders(needs, network, listen, silent, has_master=bool(masters))
+        )
         if any(finding.verdict is Grade.PROBLEM for finding in holders):
             # That no advert arrives is no good news then.
             of_routers = [finding for finding in of_routers if finding.verdict is not Grade.OK]
         found += holders
+        if masters:  # the addresses may have moved meanwhile
+            found += as_client(needs, asyncio.run(read_network()), masters)
         if listen > 0:
             found += clients_way(needs, network)
             found += proxy_servers(needs)

@@ -9,11 +9,12 @@ from typing import Final
 
 from lvskeeper.daemon.compile.service import DROP_IN
 from lvskeeper.daemon.runtime.fork import PROCESS_PREFIX
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
+from lvskeeper.doctor.findings import Finding, Needs, note, ok, problem, warning
 from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.system.older_kernels import network_namespace
 from lvskeeper.kernel.system.sysctls import ROOT, read_number, strict_filter
+from lvskeeper.sysctl_command import QUIET_ARP, of_device, sysctl_command
 from lvskeeper.units import format_address
 
 NETWORKD: Final = "systemd-network"
@@ -68,7 +69,7 @@ def reverse_paths(needs: Needs, network: Network, root: Path = ROOT) -> Iterator
                 "rp_filter",
                 f"{device} is strict, but real servers are reached through "
                 f"{', '.join(sorted(others))}: replies to its LIPs are dropped",
-                f"sysctl -w net.ipv4.conf.{device}.rp_filter=2",
+                sysctl_command({of_device(device, "rp_filter"): 2}),
             )
     if not wrong:
         how = f"{', '.join(strict)} strict, which matches the routes" if strict else "not strict"
@@ -84,7 +85,7 @@ def arp(needs: Needs, network: Network, root: Path = ROOT) -> Iterator[Finding]:
             count += 1
             yield found
     if devices and not count:
-        yield ok("arp", f"only {', '.join(devices)} sends ARP replies for virtual addresses")
+        yield ok("arp", f"the sysctls of {', '.join(devices)} suit virtual addresses")
 
 
 def _arp_of(device: str, network: Network, root: Path) -> Iterator[Finding]:
@@ -94,7 +95,7 @@ def _arp_of(device: str, network: Network, root: Path) -> Iterator[Finding]:
     if ignore == NO_ANSWER:
         yield problem(
             "arp", f"{device} sends no ARP replies (arp_ignore is 8): clients cannot find its VIPs",
-            f"sysctl -w net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.{device}.arp_ignore=1",
+            sysctl_command({of_device(name, "arp_ignore"): 1 for name in ("all", device)}),
         )  # fmt: skip
     shared = _same_network(device, network)
     if ignore == 0 and shared:
@@ -102,7 +103,7 @@ def _arp_of(device: str, network: Network, root: Path) -> Iterator[Finding]:
             "arp",
             f"{device} and {', '.join(shared)} are in the same network, and each sends ARP "
             "replies for the addresses of the other",
-            "sysctl -w net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2",
+            sysctl_command(QUIET_ARP),
         )
 
 
@@ -111,10 +112,10 @@ def _secondaries(device: str, needs: Needs, network: Network, root: Path) -> Ite
         return
     names = ("all", device)
     if not any(read_number(f"net/ipv4/conf/{name}/promote_secondaries", root) for name in names):
-        yield ok(
+        yield note(
             "arp",
             f"removing the first address of {device} also removes its VIPs{RESTORED}",
-            f"sysctl -w net.ipv4.conf.{device}.promote_secondaries=1",
+            sysctl_command({of_device(device, "promote_secondaries"): 1}),
         )
 
 
@@ -237,7 +238,7 @@ def _networkd(device: str, index: int, root: Path) -> Finding | None:
     if values and values[-1].lower() in {"yes", "static", "true", "1"}:
         return None
     folder = f"/etc/systemd/network/{name}.d"
-    return ok(
+    return note(
         "managers",
         f"systemd-networkd manages {device} ({name}) and removes VIPs when it restarts{RESTORED}",
         f"mkdir -p {folder} && printf '[Network]\\nKeepConfiguration=yes\\n' "
@@ -263,7 +264,7 @@ def _foreign_routes(root: Path) -> Finding | None:
         values = [value for text in texts for value in _values(text, key)]
         if not values or values[-1].lower() not in {"no", "false", "0"}:
             folder = "/etc/systemd/networkd.conf.d"
-            return ok(
+            return note(
                 "managers",
                 f"systemd-networkd removes routes and rules of other programs{RESTORED}",
                 f"mkdir -p {folder} && printf '[Network]\\nManageForeignRoutes=no\\n"
@@ -278,7 +279,7 @@ def _manager(device: str, index: int, root: Path) -> Finding | None:
     state = _assignments(root / f"run/NetworkManager/devices/{index}")
     if state.get("managed", "false") != "true":
         return None
-    return ok(
+    return note(
         "managers",
         f"NetworkManager manages {device} and removes VIPs when it activates it again; "
         "lvskeeper restores them",

@@ -11,6 +11,7 @@ from lvskeeper.doctor.findings import Finding, Grade, Needs
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.system.sysctls import strict_filter
 from lvskeeper.observe.status.text_table import in_words
+from lvskeeper.sysctl_command import of_device, sysctl_command
 from lvskeeper.units import Address
 
 _USE_FULLNAT: Final = "if they need it, use lb_kind FNAT"
@@ -44,10 +45,10 @@ def _limits(
     if any(server.proxy_protocol for server in local):
         yield Grade.PROBLEM, f"proxy_protocol cannot work: {ON_DIRECTOR.text}", ON_DIRECTOR.hint
     if Forward.DR in methods and local:
-        yield Grade.OK, "programs on a real server reach only that server itself", _USE_FULLNAT
+        yield Grade.NOTE, "programs on a real server reach only that server itself", _USE_FULLNAT
     elif methods & {Forward.DR, Forward.TUN}:
         text = "for other machines; programs on the master get no answer, and those on a real "
-        yield Grade.OK, f"{text}server reach only that server itself", _USE_FULLNAT
+        yield Grade.NOTE, f"{text}server reach only that server itself", _USE_FULLNAT
     if Forward.NAT not in methods:
         return
     if local and is_pair and len(local) < len(virtual.real_servers):
@@ -55,8 +56,9 @@ def _limits(
         yield Grade.WARNING, text, "use lb_kind FNAT or DR"
         return
     text = "for other networks; programs beside the real servers get no answer"
-    yield Grade.OK, text, _USE_FULLNAT
+    yield Grade.NOTE, text, _USE_FULLNAT
     devices = {strict[vip] for vip in virtual.addresses if len(vip) == 4 and vip in strict}
     for device in () if virtual.sends_headers else sorted(devices):
         text = f"programs on a backup get no answer while rp_filter of {device} is strict"
-        yield Grade.OK, text, f"if they need it, set net.ipv4.conf.{device}.rp_filter=2"
+        command = sysctl_command({of_device(device, "rp_filter"): 2})
+        yield Grade.NOTE, text, f"if they need it, run `{command}`"

@@ -9,17 +9,19 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from lvskeeper.core.ipvs.types import Forward
+from lvskeeper.core.ipvs.types import Family, Forward
 from lvskeeper.daemon.planning.router_start import kept_addresses
 from lvskeeper.daemon.router.addresses.own_addresses import why_kept
-from lvskeeper.doctor.findings import Finding, Needs, Router, ok, problem, sampled, warning
+from lvskeeper.doctor.findings import Finding, Needs, Router, note, ok, problem, sampled, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import FAR_AWAY, RouteClient, index_of, ways_out
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, own_tables
 from lvskeeper.kernel.system.programs import find_program
+from lvskeeper.kernel.system.sysctls import read_number, required_for_replies
 from lvskeeper.observe.status.text_table import in_words
+from lvskeeper.sysctl_command import QUIET_ARP, sysctl_command
 from lvskeeper.units import Address, format_address
 
 ROUTING: Final = frozenset({"bgpd", "ospfd", "ospf6d", "isisd", "bird", "gobgpd", "exabgp"})
@@ -27,8 +29,6 @@ ROUTING: Final = frozenset({"bgpd", "ospfd", "ospf6d", "isisd", "bird", "gobgpd"
 ANSWER_TIMEOUT: Final = 1.0
 """Seconds. Time that other hosts have to respond to a request for an address."""
 NFT_TIMEOUT: Final = 10.0
-QUIET_ARP: Final = "net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2"
-"""The sysctls that keep a real server with DR from answering ARP for the VIP on its ``lo``."""
 MAX_SERVERS: Final = 250
 """The largest number of real servers whose MAC addresses are requested."""
 MAX_ADDRESSES: Final = 5
@@ -84,13 +84,13 @@ def outside(needs: Needs, network: Network) -> Iterator[Finding]:
     if any(held.prefix == 32 for held in found):
         text += ", and without a prefix length, no route leads back to the VIP's neighbours"
         cure += ", or add the prefix length of its own"
-    yield ok("VIPs", text, f"{cure})")
+    yield note("VIPs", text, f"{cure})")
 
 
 def announced(needs: Needs, running: Collection[str]) -> Iterator[Finding]:
     """Yield whether a program of *running* announces the virtual addresses to routers."""
     if needs.announces and ROUTING.isdisjoint(running):
-        yield problem(
+        yield warning(  # it may have another name
             "VIPs",
             "no router learns the virtual addresses with announce: no routing daemon runs here",
             "(start FRR or BIRD; conf/cluster has examples)",
@@ -130,12 +130,18 @@ def silent(needs: Needs, network: Network) -> Iterator[Finding]:
         cure = f"(add accept to vrrp_instance {router.name})"
         if router.version == 2:
             cure = "(remove vrrp_strict: with it, VRRP version 2 never accepts)"
-        yield warning(
+        yield note(  # that is right for a gateway
             "VIPs",
             f"{names} of {router.name}: {'no' if here else 'there will be no'} response to ping, "
             "because vrrp_strict or no_accept allows only virtual services",
             cure,
         )
+
+
+def is_gateway(vips: Collection[Address]) -> bool:
+    """Return whether the *vips* may be a gateway's, at which nothing needs to respond."""
+    forwarding = required_for_replies(map(Family.of, vips))
+    return any(read_number(sysctl.name) for sysctl in forwarding)
 
 
 def _blocked() -> frozenset[str]:
@@ -156,11 +162,17 @@ def _blocked() -> frozenset[str]:
 
 
 def holders(
-    needs: Needs, network: Network, seconds: float, silent: Collection[Router] = ()
+    needs: Needs,
+    network: Network,
+    seconds: float,
+    silent: Collection[Router] = (),
+    *,
+    has_master: bool = False,
 ) -> Iterator[Finding]:
     """Yield virtual addresses that the wrong hosts have, after a request on each link.
 
-    No other master advertises for the routers in *silent*.
+    No other master advertises for the routers in *silent*. If another director is master
+    (*has_master*), silence is no good news.
     """
     if seconds <= 0:
         return
@@ -208,7 +220,7 @@ def holders(
     if held and not twice:
         names = in_words([f"{format_address(at)} at {min(macs)}" for at, macs in held.items()])
         yield ok("VIPs", f"only one machine answers for each: {names}")
-    elif by_link and not twice:
+    elif by_link and not twice and not has_master:
         yield ok("VIPs", f"no other machine on {', '.join(by_link)} answers for one of them")
 
 
@@ -279,8 +291,8 @@ def _answering_servers(
                 "VIPs",
                 f"real server {name} answers ARP requests for {format_address(address)}, so "
                 "clients reach it past the director",
-                f"(on {name}: sysctl -w {QUIET_ARP})",
-            )
+                f"(on {name}: {sysctl_command(QUIET_ARP)})",
+            ).verbatim()
 
 
 def _several(

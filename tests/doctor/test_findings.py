@@ -14,6 +14,7 @@ from typing import Self
 import msgspec
 import pytest
 from support.config.memory_files import MemoryFiles
+from support.ipvs.doctor_needs import translating
 from support.ipvs.fake_ipvs import FakeIpvs
 from support.paths import ROOT
 from support.vrrp.two_hosts import DEVICE, THERE4, inside, two_hosts
@@ -176,7 +177,7 @@ def test_it_says_when_it_listens_on_only_some_interfaces(here: Namespace) -> Non
     needs = Needs(routers=tuple(Router(name, name, 1, 4, frozenset()) for name in names))
     limit, _ = ask(here, lambda: virtual_routers(needs, look(), 0.01))
     assert limit == Finding(
-        "VRRP", Grade.OK, "checked only the first 16 of 20 interfaces for adverts"
+        "VRRP", Grade.NOTE, "checked only the first 16 of 20 interfaces for adverts"
     )
 
 
@@ -256,7 +257,7 @@ def test_only_what_the_daemon_sets_is_reported_as_set_by_it(tmp_path: Path) -> N
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text("0\n")
     # IPv6 is forwarded here by plain NAT.
-    needs = Needs(given=True, fullnat=frozenset({Family.INET}), forwards=frozenset(Family))
+    needs = translating(fullnat=[4], nat=[4, 6])
     found = list(doctor_kernel.sysctls(needs, tmp_path))
     by_daemon = {one.text.split()[0] for one in found if one.verdict is Grade.OK}
     assert by_daemon == {
@@ -265,7 +266,7 @@ def test_only_what_the_daemon_sets_is_reported_as_set_by_it(tmp_path: Path) -> N
     (loose,) = (one for one in found if one.verdict is not Grade.OK)
     assert loose.text.startswith("net.netfilter.nf_conntrack_tcp_loose is 0")
 
-    with_cookies = list(doctor_kernel.sysctls(replace(needs, cookies=True), tmp_path))
+    with_cookies = list(doctor_kernel.sysctls(translating(fullnat=[4], cookies=True), tmp_path))
     assert all(one.verdict is Grade.OK for one in with_cookies)
 
 
@@ -330,8 +331,7 @@ def test_lips_that_vrrp_adds_need_no_interface_yet(here: Namespace) -> None:
 
 
 def test_forwarding_is_missing_until_the_command_was_given(here: Namespace) -> None:
-    both = frozenset({Family.INET, Family.INET6})
-    needs = Needs(given=True, forwards=both, manages_sysctls=False)
+    needs = translating(nat=[4, 6], manage_sysctls=False)
 
     def sysctls() -> Iterator[Finding]:
         return doctor_kernel.sysctls(needs)
@@ -347,13 +347,11 @@ def test_forwarding_is_missing_until_the_command_was_given(here: Namespace) -> N
 
 @pytest.mark.usefixtures("without_nft")
 def test_a_kernel_too_old_for_the_configuration_is_reported() -> None:
-    translating = Needs(given=True, fullnat=frozenset({Family.INET}))
-
-    (old,) = doctor_kernel.version(translating, "4.18.0-553.el8_10.x86_64")
+    (old,) = doctor_kernel.version(TRANSLATING, "4.18.0-553.el8_10.x86_64")
     assert old.verdict is Grade.WARNING
     assert "too old for FULLNAT on a stock kernel (Linux 5.2)" in old.text
     (plain,) = doctor_kernel.version(Needs(given=True), "3.10.0-1160.el7.x86_64")
-    (new,) = doctor_kernel.version(translating, "5.15.0-8-amd64")
+    (new,) = doctor_kernel.version(TRANSLATING, "5.15.0-8-amd64")
     assert plain.verdict is new.verdict is Grade.OK
 
 
@@ -504,8 +502,7 @@ def test_a_kernel_with_fullnat_of_its_own_needs_no_nft(
     here: Namespace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     netns.set_sysctls(here.name, {"ipv4/ip_forward": "0"})
-    inet = frozenset({Family.INET})
-    needs = Needs(given=True, fullnat=inet, cookies=True, connections=10**9)
+    needs = replace(translating(fullnat=[4], cookies=True), connections=10**9)
     on(MAINLINE, monkeypatch)
     found = of_kernel(here, needs)
     assert (found["nft"].verdict, found["nft"].command) == (
@@ -524,9 +521,9 @@ def test_fullnat_kernels_forward_by_themselves_and_damage_ipv6(
     (tmp_path / "net/ipv4/vs").mkdir(parents=True)
     (tmp_path / "net/ipv4/ip_forward").write_text("0\n")
     (tmp_path / "net/ipv4/vs/csum_offload").write_text("1\n")
-    nat = Needs(given=True, forwards=frozenset({Family.INET}), manages_sysctls=False)
+    nat = translating(nat=[4], manage_sysctls=False)
     assert not [*doctor_kernel.sysctls(doctor_kernel.of_dialect(nat), tmp_path)]
-    six = replace(nat, fullnat=frozenset({Family.INET6}))
+    six = translating(fullnat=[6], manage_sysctls=False)
     (found,) = doctor_kernel.sysctls(doctor_kernel.of_dialect(six), tmp_path)
     assert (found.verdict, found.command) == (
         Grade.PROBLEM, "sysctl -w net.ipv4.vs.csum_offload=0",
@@ -572,7 +569,8 @@ def test_conntrack_has_room_or_not(tmp_path: Path) -> None:
         return only(list(doctor_kernel.conntrack(Needs(connections=wanted), tmp_path))).verdict
 
     assert room(10, 1000) is Grade.OK
-    assert room(800, 1000) is Grade.PROBLEM
+    assert room(800, 1000) is Grade.WARNING
+    assert room(1000, 1000) is Grade.PROBLEM
     assert room(10, 1000, 5000) is Grade.WARNING
     assert room(10, 0, 5000) is Grade.OK, "0 is no limit"
     assert room(32768, 65536, 258048) is Grade.WARNING
@@ -642,7 +640,7 @@ def test_network_manager_is_reported_where_it_manages(here: Namespace, tmp_path:
     state.parent.mkdir(parents=True)
     state.write_text("[device]\nmanaged=true\n")
     found = only(list(doctor_net.managers(NEEDS, network, ["NetworkManager"], tmp_path)))
-    assert (found.verdict, found.command) == (Grade.OK, "")
+    assert (found.verdict, found.command) == (Grade.NOTE, "")
     assert found.text.startswith("NetworkManager manages eth0")
     state.write_text("[device]\nmanaged=false\n")
     found = only(list(doctor_net.managers(NEEDS, network, ["NetworkManager"], tmp_path)))

@@ -4,14 +4,14 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from support.ipvs.doctor_needs import translating
 
-from lvskeeper.core.ipvs.types import Family
 from lvskeeper.doctor import kernel as doctor_kernel
-from lvskeeper.doctor.findings import Grade, Needs
+from lvskeeper.doctor.findings import Grade
 
 pytestmark = pytest.mark.ipvs
 
-NEEDS = Needs(given=True, schedulers=("wlc",), fullnat=frozenset({Family.INET}))
+NEEDS = translating(fullnat=[4])
 
 
 @pytest.fixture(autouse=True)

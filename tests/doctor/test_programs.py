@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 from support.kernel.toa import NEEDS_PROGRAMS
 
+from lvskeeper.core.ipvs.dialect import FORK_V3, MAINLINE
 from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.doctor.findings import Grade, Needs
@@ -15,7 +16,7 @@ from lvskeeper.kernel.bpf import libbpf
 def needs(*, native: bool = False, **keywords: int) -> Needs:
     server = RealServerSpec(bytes(4), 80, Forward.FULLNAT, **keywords)
     spec = DirectorSpec(virtual_servers=(VirtualServerSpec("web", (), "rr", (server,)),))
-    return Needs(director=spec, native=native)
+    return Needs(director=spec, traits=FORK_V3 if native else MAINLINE)
 
 
 @pytest.mark.root

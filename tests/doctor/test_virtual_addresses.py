@@ -99,7 +99,7 @@ def test_announced_addresses_need_a_routing_daemon() -> None:
     ((verdict, message, _),) = found(
         lambda needs, _: virtual_addresses.announced(needs, {"zebra"}), service(VIP4, "announce")
     )
-    assert verdict is Grade.PROBLEM
+    assert verdict is Grade.WARNING
     assert "no routing daemon runs here" in message
     assert not list(virtual_addresses.announced(Needs(announces=True), {"zebra", "bgpd"}))
     assert not list(virtual_addresses.announced(Needs(), {}))
@@ -122,7 +122,7 @@ def test_a_virtual_address_that_answers_no_ping(
     text = f"global_defs {{\n  vrrp_strict\n  vrrp_version {version}\n}}\n"
     text += instance(version=version)
     ((verdict, message, command),) = found(virtual_addresses.silent, text)
-    assert verdict is Grade.WARNING
+    assert verdict is Grade.NOTE
     assert f"{VIP4} of web: there will be no response to ping" in message
     assert cure in command
 

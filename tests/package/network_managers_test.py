@@ -76,7 +76,7 @@ def test_what_it_removes_returns_and_doctor_does_not_warn(booted: Machine, manag
         wait_until(lambda: " src 192.0.2.1 " in booted.run(*route).stdout, lambda: journal(booted))
         found = booted.run("lvskeeper", "doctor", "--listen", "0", check=False).stdout
         assert not re.search(r"^warning +managers", found, re.MULTILINE), found
-        assert re.search(rf"^ok +managers +{manager} manages eth0", found, re.MULTILINE), found
+        assert re.search(rf"^note +managers +{manager} manages eth0", found, re.MULTILINE), found
         commands = re.findall(r"-> (mkdir .*)", found)
         assert len(commands) == 2 * (manager == "systemd-networkd"), found
         for command in commands:

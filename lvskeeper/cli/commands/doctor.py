@@ -55,7 +55,7 @@ def run(args: argparse.Namespace) -> int:
     named = args.file is not None
     host = host_for(args)
     parts = _needs(args, host, named=named)
-    from lvskeeper.doctor.findings import Grade, ok, problem, render
+    from lvskeeper.doctor.findings import Grade, merged, ok, problem, render
     from lvskeeper.doctor.needs import examine
     from lvskeeper.kernel.system.namespace import inside_ipvs_namespace
 
@@ -65,10 +65,8 @@ def run(args: argparse.Namespace) -> int:
             found += examine(needs, args.run_dir, listen=args.listen, service=host.service)
     installation = args.installation
     service = installation.service if args.named_run_dir == installation.run_dir else None
-    commands = {finding.command for finding in found} - {""}
-    # The daemon examines the firewalls, the adverts and the file too.
-    reported = [new for new in _daemon(args.run_dir, service) if new.command not in commands]
-    findings = [*dict.fromkeys(found), *reported]
+    reported = list(_daemon(args.run_dir, service))
+    findings = merged(found, reported)
     if parts is None:
         if not reported:
             return ExitStatus.CONFIG
@@ -80,7 +78,7 @@ def run(args: argparse.Namespace) -> int:
         findings.insert(0, ok("service", f"{args.file}: {installation.speaks_for}"))
     if args.output == "json":
         lines = [
-            {"topic": finding.topic, "verdict": finding.verdict.value, "text": finding.text,
+            {"topic": finding.topic, "verdict": finding.verdict.published, "text": finding.text,
              "command": finding.command}
             for finding in findings
         ]  # fmt: skip
@@ -198,7 +196,7 @@ def _needs(
 def _of_file(loaded: "Loaded") -> "Iterator[Finding]":
     """Yield what ``check`` has found, unless another finding has it."""
     from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.doctor.findings import ok, problem, warning
+    from lvskeeper.doctor.findings import note, problem, warning
     from lvskeeper.observe.status.problem_list import of_mistake
 
     diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
@@ -208,10 +206,10 @@ def _of_file(loaded: "Loaded") -> "Iterator[Finding]":
             "files", text, f"({loaded.hints[text]})"
         )
     for found in map(of_mistake, loaded.mistakes):
-        yield warning("files", found.text, f"({found.step})")
+        yield warning("files", found.text, f"({found.step})").about(found.kind, found.subject)
     codes = Code.WEAK_FILE, Code.KERNEL_REFUSES, Code.CERTIFICATE, Code.SCRIPT, Code.VIP_ABSENT
     shown = {*of_machine, *_with_code(diagnostics, *codes)}
-    yield from (ok("files", text) for text in loaded.other_warnings if text not in shown)
+    yield from (note("files", text) for text in loaded.other_warnings if text not in shown)
 
 
 def _with_code(diagnostics: list[tuple[str, str]], *codes: "Code") -> tuple[str, ...]:

@@ -2,7 +2,7 @@
 
 The requests do not change the neighbour tables of other hosts: ARP requests use the source 0.0.0.0
 (RFC 5227), neighbour solicitations the link-local address. This host's kernel does not receive
-them.
+them. Only :func:`find_answering` asks with this host's address, as any client does.
 """
 
 import contextlib
@@ -24,6 +24,9 @@ Reader: TypeAlias = Callable[[bytes], Iterator[tuple[Address, bytes]]]
 MAC_SIZE: Final = 6
 MAX_MESSAGES: Final = 1000
 """Maximum number of messages that :class:`AddressProbe` reads in search of its answer."""
+CLIENT_TRIES: Final = 3
+CLIENT_INTERVAL: Final = 0.5
+"""Seconds between the requests of :func:`find_answering`."""
 SIOCGIFHWADDR: Final = 0x8927
 """``linux/sockios.h``"""
 ETH_P_ARP: Final = 0x0806
@@ -45,12 +48,43 @@ def find_holders(
     an interface without MAC addresses. Raises :class:`OperatorError`.
     """
     found: dict[Address, set[str]] = {address: set() for address in addresses}
+    for address, holder in _ask(device, addresses, seconds, skips_own=True):
+        found[address].add(holder.hex(":"))
+    return {address: frozenset(holders) for address, holders in found.items()}
+
+
+def find_answering(device: str, addresses: Collection[Address], source: Address) -> set[Address]:
+    """Return the *addresses* that a client at the IPv4 address *source* finds on the link.
+
+    A port filter may drop requests without a source, and a master may reply with a virtual MAC
+    that this machine has too. Raises :class:`OperatorError`.
+    """
+    missing = set(addresses)
+    for _ in range(CLIENT_TRIES):
+        if missing:
+            for address, _holder in _ask(device, {*missing}, CLIENT_INTERVAL, source):
+                missing.discard(address)
+                if not missing:
+                    break
+    return set(addresses) - missing
+
+
+def _ask(
+    device: str,
+    addresses: Collection[Address],
+    seconds: float,
+    source: bytes = b"",
+    *,
+    skips_own: bool = False,
+) -> Iterator[tuple[Address, bytes]]:
+    """Ask once for each of *addresses*, and yield the answers with their MAC addresses."""
+    asked = set(addresses)
     try:
         with contextlib.ExitStack() as opened:
             arp = opened.enter_context(_arp_socket(device))
             mac = arp.getsockname()[4]
             if len(mac) != MAC_SIZE:
-                return dict.fromkeys(addresses, frozenset())
+                return
             readers: dict[int, tuple[socket.socket, Reader]] = {arp.fileno(): (arp, read_arp)}
             six = [address for address in addresses if len(address) == 16]
             if six:
@@ -58,17 +92,16 @@ def find_holders(
                 readers[icmp.fileno()] = icmp, _read_advertisement
                 for address in six:
                     icmp.sendto(solicitation(address, mac), (solicited_node(address), 0))
-            for address in found.keys() - set(six):
-                arp.send(arp_request(address, mac))
-            own = _own_macs(arp)
+            for address in asked - set(six):
+                arp.send(arp_request(address, mac, source))
+            own = _own_macs(arp) if skips_own else frozenset()
             for address, holder in _answers(readers, seconds):
-                if address in found and holder not in own:
-                    found[address].add(holder.hex(":"))
+                if address in asked and holder not in own:
+                    yield address, holder
     except OSError as error:
         raise OperatorError(
             f"cannot probe addresses on {device}: {error.strerror}", status=ExitStatus.KERNEL
         ) from error
-    return {address: frozenset(holders) for address, holders in found.items()}
 
 
 @final

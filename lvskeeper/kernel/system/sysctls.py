@@ -14,11 +14,15 @@ from msgspec import Struct
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.proc_files import read_proc_file
+from lvskeeper.sysctl_command import dotted
 
 ROOT: Final = Path("/proc/sys")
 
 CONNTRACK_MINIMUM: Final = 262144
 """The kernel's default of ``nf_conntrack_max`` on machines with more than 4 GiB."""
+
+SMALL_TABLE: Final = 65536
+"""The same on machines with 1 to 4 GiB."""
 
 STRICT: Final = 1
 """``rp_filter``: replies to the source must leave by the interface that received the packet."""
@@ -40,7 +44,7 @@ class Requirement(Struct, frozen=True):
     @property
     def dotted(self) -> str:
         """The name as sysctl(8) writes it."""
-        return self.name.replace("/", ".")
+        return dotted(self.name)
 
     def met_by(self, text: str) -> bool:
         """Return whether the value *text* meets the requirement."""
@@ -241,23 +245,20 @@ CHECKSUMS: Final = Requirement(
 
 
 def recommended_for_fullnat(connections: int = CONNTRACK_MINIMUM) -> tuple[Requirement, ...]:
-    """Return what FULLNAT recommends for so many *connections*.
+    """Return what FULLNAT recommends if its pools have ports for so many *connections*."""
+    lost = "connections do not survive the loss of their conntrack entry"
+    return Requirement(LOOSE, 1, lost), conntrack_table(connections)
 
-    ``nf_conntrack_max`` is shared by all namespaces, and can be set only in the first one.
+
+def conntrack_table(connections: int) -> Requirement:
+    """Return the smallest table that needs no warning, for pools with so many *connections*.
+
+    Even small pools have more ports than a default table, so they say little about the load. The
+    size is shared by all namespaces, and can be set only in the first one.
     """
-    return (
-        Requirement(
-            LOOSE,
-            1,
-            "connections do not survive the loss of their conntrack entry",
-        ),
-        Requirement(
-            "net/netfilter/nf_conntrack_max",
-            max(connections, CONNTRACK_MINIMUM),
-            "the kernel drops new connections when the table is full",
-            at_least=True,
-        ),
-    )
+    full = "the kernel drops new connections when the table is full"
+    size = min(connections, SMALL_TABLE)
+    return Requirement("net/netfilter/nf_conntrack_max", size, full, at_least=True)
 
 
 POLICIES: Final = (

@@ -27,9 +27,9 @@ def test_requirements_follow_the_families() -> None:
     assert names == [[], [conntrack, v4], [conntrack, v6], [conntrack, v4, v6]]
 
 
-def test_the_conntrack_table_is_wanted_as_large_as_the_pools_or_the_default() -> None:
+def test_the_conntrack_table_is_wanted_as_large_as_the_pools_or_a_small_default() -> None:
     sizes = [recommended_for_fullnat(wanted)[-1].wanted for wanted in (1, 3 * CONNTRACK_MINIMUM)]
-    assert sizes == [CONNTRACK_MINIMUM, 3 * CONNTRACK_MINIMUM]
+    assert sizes == [1, 65536]
 
 
 @pytest.mark.parametrize(

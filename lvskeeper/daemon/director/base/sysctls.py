@@ -53,6 +53,7 @@ from lvskeeper.observe.events.sysctls import sysctl_event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.status.problems import view_problem
 from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.sysctl_command import of_device
 from lvskeeper.units import Address
 
 BELOW: Final = "net/ipv4/vs"
@@ -105,6 +106,22 @@ class _Needs(Struct, frozen=True):
     redispatch: tuple[Requirement, ...] = ()
     untracked_nat: bool = False
     """Whether ``state_sync`` leaves the connections through NAT to IPVS's sync daemon."""
+    native: bool = False
+    """Whether the kernel is patched for FULLNAT."""
+
+
+@final
+class WantedSysctls(Struct, frozen=True):
+    """The sysctls of a configuration, for the daemon and for ``doctor``."""
+
+    needed: tuple[Requirement, ...]
+    """Something fails without them. The daemon sets them, if `lvs_manage_sysctls` allows it."""
+    advised: tuple[Requirement, ...]
+    """Other values only have a disadvantage; the daemon sets them in the same way."""
+    recommended: tuple[Requirement, ...]
+    """The daemon never sets them."""
+    configured: tuple[Requirement, ...]
+    """`ipvs_sysctls`, which each start and reload sets."""
 
 
 @final
@@ -154,52 +171,26 @@ class ManagedSysctls:
         if spec is not self._spec:
             # This takes tens of milliseconds for thousands of virtual servers.
             self._spec, self._needs = spec, _needs_of(spec, traits)
-        needed = required_for_fullnat(self._needs.families, cookies=self._needs.cookies)
-        needed += required_for_replies(self._needs.forwards)
-        needed += (ASYMMETRIC,) if self._needs.shares else ()
-        needed += (RESETS,) if self._needs.resets else ()
-        needed += (COPIES,) if self._needs.copies else ()
-        needed += (EVENTS,) if self._needs.delays else ()
-        needed += self._required_by_sync(spec)
-        needed += (CHECKSUMS,) if self._needs.checksums else ()
-        needed += (TEMPLATES,) if spec.expires_templates else ()
-        needed += self._needs.datagrams + self._needs.redispatch
-        names = {item.name for item in needed}
-        needed += tuple(item for item in self._needs.fast_path if item.name not in names)
-        self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
-        copies = required_by_copies(spec, self.timeouts.tcp) if not traits.native_fullnat else ()
-        self._report_all(self._ensure(copies, set_allowed=spec.manage_sysctls), self._advice)
+        wanted = _wanted(spec, self._needs, self.timeouts, connections, firewalled=self.firewalled)
+        self._report_all(self._ensure(wanted.needed, set_allowed=spec.manage_sysctls))
+        self._report_all(
+            self._ensure(wanted.advised, set_allowed=spec.manage_sysctls), self._advice
+        )
+        self._report_all(self._ensure(wanted.recommended, set_allowed=False), self._advice)
         if self._needs.families:
-            advice = self._ensure(recommended_for_fullnat(connections), set_allowed=False)
-            self._report_all(advice, self._advice)
             self._check_routes(self._needs.servers)
         if self._needs.pings:
             ping = allow_ping(set_allowed=spec.manage_sysctls, root=self._root)
             self._report_once(PING_RANGE, ping.state, ping.event)
-        # Sysctls that a service requires have priority over `ipvs_sysctls`.
-        taken = {item.name for item in needed}
-        configured = [item for item in _configured(spec) if item.name not in taken]
-        if self.firewalled and VISIBLE.name not in {*taken, *(item.name for item in configured)}:
-            self._report_all(self._ensure((VISIBLE,), set_allowed=spec.manage_sysctls))
-        found = self._ensure(configured, set_allowed=may_write)
+        found = self._ensure(wanted.configured, set_allowed=may_write)
         for finding in found:
             missing = finding.state is State.MISSING
             unknown = fullnat_events.SysctlUnknown(finding.requirement.dotted)
             self._report(finding, unknown if missing else sysctl_event(finding))
         if spec.virtual_servers:
-            taken |= {item.name for item in configured}
+            taken = {item.name for item in (*wanted.needed, *wanted.configured)}
             self._report_policies(item for item in POLICIES if item.name not in taken)
         return any(finding.state is State.SET for finding in found)
-
-    def _required_by_sync(self, spec: DirectorSpec) -> tuple[Requirement, ...]:
-        wanted, present = spec.timeouts, self.timeouts
-        shortest = min(wanted.tcp or present.tcp, wanted.udp or present.udp)
-        # The fast path stays off with any other period than its own.
-        needed = required_for_sync(0 if self._needs.fast_path else shortest)
-        if self._needs.syncs:
-            return needed
-        is_needed = self._needs.untracked_nat and not self.firewalled
-        return _unconfigured(needed, spec) if is_needed else ()
 
     def _ensure(self, wanted: Iterable[Requirement], *, set_allowed: bool) -> list[Finding]:
         return ensure(wanted, set_allowed=set_allowed, root=self._root)
@@ -235,13 +226,13 @@ class ManagedSysctls:
         except OperatorError:
             return  # the next check tries again
         for device in servers:
-            name = f"net.ipv4.conf.{device}.rp_filter"
+            name = of_device(device, "rp_filter")
             event = None
             if device in asymmetric:
                 reason = (
                     "replies to its LIPs are dropped: real servers are behind another interface"
                 )
-                event = events.SysctlWrong(name, "1", "0 or 2", reason)
+                event = events.SysctlWrong(name, "1", "2", reason)
             self._report_once(name, State.WRONG, event)
 
     def _report_once(
@@ -258,6 +249,50 @@ class ManagedSysctls:
             self._emit(new)
 
 
+def wanted_sysctls(spec: DirectorSpec, traits: Traits, connections: int) -> WantedSysctls:
+    """Return the sysctls for *spec* at a start; *connections* is the capacity of its pools."""
+    return _wanted(spec, _needs_of(spec, traits), Timeouts(), connections, firewalled=False)
+
+
+def _wanted(
+    spec: DirectorSpec, needs: _Needs, timeouts: Timeouts, connections: int, *, firewalled: bool
+) -> WantedSysctls:
+    needed = required_for_fullnat(needs.families, cookies=needs.cookies)
+    needed += required_for_replies(needs.forwards)
+    needed += (ASYMMETRIC,) if needs.shares else ()
+    needed += (RESETS,) if needs.resets else ()
+    needed += (COPIES,) if needs.copies else ()
+    needed += (EVENTS,) if needs.delays else ()
+    needed += _required_by_sync(spec, needs, timeouts, firewalled=firewalled)
+    needed += (CHECKSUMS,) if needs.checksums else ()
+    needed += (TEMPLATES,) if spec.expires_templates else ()
+    needed += needs.datagrams + needs.redispatch
+    names = {item.name for item in needed}
+    needed += tuple(item for item in needs.fast_path if item.name not in names)
+    # Sysctls that a service requires have priority over `ipvs_sysctls`.
+    taken = {item.name for item in needed}
+    configured = tuple(item for item in _configured(spec) if item.name not in taken)
+    if firewalled and VISIBLE.name not in {*taken, *(item.name for item in configured)}:
+        needed += (VISIBLE,)
+    return WantedSysctls(
+        needed,
+        () if needs.native else _required_by_copies(spec, timeouts.tcp),
+        recommended_for_fullnat(connections) if needs.families else (),
+        configured,
+    )
+
+
+def _required_by_sync(
+    spec: DirectorSpec, needs: _Needs, present: Timeouts, *, firewalled: bool
+) -> tuple[Requirement, ...]:
+    shortest = min(spec.timeouts.tcp or present.tcp, spec.timeouts.udp or present.udp)
+    # The fast path stays off with any other period than its own.
+    needed = required_for_sync(0 if needs.fast_path else shortest)
+    if needs.syncs:
+        return needed
+    return _unconfigured(needed, spec) if needs.untracked_nat and not firewalled else ()
+
+
 def _configured(spec: DirectorSpec) -> Iterator[Requirement]:
     return (
         Requirement(f"{BELOW}/{name}", value, DIFFERS_FROM_FILE) for name, value in spec.sysctls
@@ -272,7 +307,8 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
             if returns_through_director(virtual)
             for key in virtual.keys
         )
-        return _Needs(pings=pings(spec), checksums=ipv6 and traits.dialect is Dialect.FORK_V3)
+        checksums = ipv6 and traits.dialect is Dialect.FORK_V3
+        return _Needs(pings=pings(spec), checksums=checksums, native=True)
     translated = list(filter(needs_conntrack, spec.virtual_servers))
     families = {key.family for virtual in translated for key in virtual.keys}
     cookies = any(virtual.syn_proxy for virtual in translated)
@@ -296,23 +332,23 @@ def _needs_of(spec: DirectorSpec, traits: Traits) -> _Needs:
     return _Needs(
         frozenset(families), cookies, frozenset(forwards - families), servers, pings(spec), shares,
         syncs, resets, copies_nat(spec), delays, fast_path=required_by_fast_path(spec),
-        datagrams=required_by_udp(spec), redispatch=required_by_redispatch(spec),
+        datagrams=_required_by_udp(spec), redispatch=_required_by_redispatch(spec),
         untracked_nat=leaves_nat_to_ipvs(spec),
     )  # fmt: skip
 
 
-def required_by_redispatch(spec: DirectorSpec) -> tuple[Requirement, ...]:
+def _required_by_redispatch(spec: DirectorSpec) -> tuple[Requirement, ...]:
     """Return the sysctls for ``redispatch`` on a stock kernel."""
     return (RESCHEDULES,) if any(virtual.redispatch for virtual in spec.virtual_servers) else ()
 
 
-def required_by_copies(spec: DirectorSpec, present: int = 0) -> tuple[Requirement, ...]:
+def _required_by_copies(spec: DirectorSpec, present: int) -> tuple[Requirement, ...]:
     """Return the sysctls for ``state_sync``; another program may have set a *present* timeout."""
     idle = min(max(spec.timeouts.tcp, present, TCP_TIMEOUT), MAX_COPY_TIMEOUT)
     return required_for_copies(idle) if spec.state_sync and spec.state_sync.tracks else ()
 
 
-def required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
+def _required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
     """Return the sysctls for UDP with FULLNAT, or with copies of NAT, on a stock kernel.
 
     With NAT, a gateway would masquerade the server's side of a flow that conntrack has forgotten.

@@ -173,11 +173,14 @@ def test_a_conntrack_table_that_is_too_small_is_reported_with_its_size(tmp_path:
     tree = Tree(tmp_path)
 
     tree.keeper.apply(SPEC, MAINLINE, 400_000)
+    assert tree.reported() == [], "doctor accepts a default table too"
+    (tmp_path / "net/netfilter/nf_conntrack_max").write_text("8192\n")
+    tree.keeper.apply(SPEC, MAINLINE, 400_000)
 
     (wrong,) = tree.reported()
     assert isinstance(wrong, events.SysctlWrong)
-    assert (wrong.sysctl, wrong.wanted) == ("net.netfilter.nf_conntrack_max", "400000")
-    assert tree.read("netfilter/nf_conntrack_max") == 262144
+    assert (wrong.sysctl, wrong.wanted) == ("net.netfilter.nf_conntrack_max", "65536")
+    assert tree.read("netfilter/nf_conntrack_max") == 8192
 
 
 def test_what_is_asked_for_is_written_and_read_back(tmp_path: Path) -> None:
