@@ -154,6 +154,13 @@ class ProblemKind(_Facts, Enum):
         "Start that program, and track it with a `vrrp_check`. If it is meant to be off, run "
         "`lvskeeper reload`.",
     )
+    OWN_ADVERTS_ARRIVE = _Facts(
+        Cost.RISK,
+        "Adverts arrive from this director's own address.",
+        "If another director has that address, both stay master.",
+        "Find the machine with the same address, or the network loop that returns adverts.",
+        stops_ready=False,
+    )
     NO_MASTER = _Facts(
         Cost.OUTAGE,
         "No joined director is master of an instance, and none can take over.",
@@ -452,7 +459,7 @@ class ProblemKind(_Facts, Enum):
     )
     RELOAD_FAILED = _Facts(
         Cost.RISK,
-        "The last reload was refused, rolled back or applied only in part.",
+        "The last reload was refused, has failed, or was applied only in part.",
         "The daemon keeps serving, but not as the file says. A restart may fail.",
         "Run `lvskeeper check`, correct the file, and reload.",
         alert="ReloadFailed",

@@ -28,7 +28,7 @@ from lvskeeper.probes.kept import MAX_KEPT, KeptConnections, KeptFlow, SynFlow
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.smtp import smtp_steps
 from lvskeeper.probes.stream import Step, StreamFlow, TcpFlow, Tools
-from lvskeeper.probes.tls import Contexts
+from lvskeeper.probes.tls import Contexts, OnUnusable
 from lvskeeper.units import Address
 
 MAX_PROBES: Final = 16_384
@@ -63,7 +63,7 @@ class ProbeRunner(Generic[Id]):
         limit: int = MAX_SOCKETS,
         others: Mapping[CheckKind, Prober] = MappingProxyType({}),
         batches: bool = True,
-        on_unusable: Callable[[str], None] = lambda _reason: None,
+        on_unusable: OnUnusable = lambda _reasons: None,
     ) -> None:
         """Create a runner without probes.
 

@@ -12,6 +12,7 @@ from lvskeeper.probes.dns import load_reader
 from lvskeeper.probes.engine import STALL_DELAY
 from lvskeeper.probes.local_ports import LocalPorts
 from lvskeeper.probes.runner import ProbeRunner
+from lvskeeper.probes.tls import OnUnusable
 from lvskeeper.units import format_duration
 
 EXTRA_TIMEOUT: Final = 0.15
@@ -52,7 +53,7 @@ class _Run(NamedTuple):
 class ServiceChecks:
     """Keeps TLS contexts and connections from one run to the next."""
 
-    def __init__(self, on_unusable: Callable[[str], None] = lambda _reason: None) -> None:
+    def __init__(self, on_unusable: OnUnusable = lambda _reasons: None) -> None:
         """*on_unusable* learns why renewed TLS files cannot be used."""
         self.runner: Final = ProbeRunner[tuple[int, int]](
             self._on_result, batches=False, on_unusable=on_unusable

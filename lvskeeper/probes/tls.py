@@ -23,6 +23,7 @@ RENEW_INTERVAL: Final = 2.0
 """Seconds between two looks at the files of the contexts."""
 
 ContextFiles: TypeAlias = RenewedFiles[ssl.SSLContext]
+OnUnusable: TypeAlias = Callable[[list[str]], None]
 GetContext: TypeAlias = Callable[[], ssl.SSLContext]
 """Returns a context; raises :class:`ProbeError` with ``INTERNAL`` if a file is invalid."""
 
@@ -45,10 +46,11 @@ _PLACE: Final = re.compile(r"\[\w+\] | \(_ssl\.c:\d+\)")
 class Contexts:
     """TLS contexts, which follow their files; checks with equal settings share one.
 
-    *on_unusable* learns once why changed files cannot be used; their old context then stays.
+    Whenever that changes, *on_unusable* gets all reasons why changed files cannot be used. Their
+    old context then stays.
     """
 
-    def __init__(self, on_unusable: Callable[[str], None]) -> None:
+    def __init__(self, on_unusable: OnUnusable) -> None:
         self._on_unusable: Final = on_unusable
         self._files: dict[Tls, ContextFiles] = {}
         """The contexts that have been made."""
@@ -95,8 +97,8 @@ class Contexts:
         while True:
             await asyncio.sleep(RENEW_INTERVAL)
             problems = await asyncio.to_thread(_refresh, list(self._files.values()))
-            for problem in sorted(problems - reported):
-                self._on_unusable(problem)
+            if problems != reported:
+                self._on_unusable(sorted(problems))
             reported = problems
 
 

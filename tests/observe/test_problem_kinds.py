@@ -3,6 +3,8 @@
 import msgspec
 import pytest
 
+from lvskeeper.observe.events.catalogue import catalogue
+from lvskeeper.observe.events.event import Level
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.views.director import ProblemView
 
@@ -32,3 +34,8 @@ def test_a_kind_of_a_later_version_reads_as_the_nearest_one():
 
 def test_no_kind_is_an_alias_of_another():
     assert len(Kind) == len(Kind.__members__)
+
+
+def test_each_warning_and_error_names_its_problem_or_is_declared_momentary():
+    serious = [event for event in catalogue() if event.LEVEL <= Level.WARNING]
+    assert [event.NAME for event in serious if not (event.PROBLEMS or event.MOMENTARY)] == []

@@ -42,7 +42,7 @@ def port(good):
 class Check:
     def __init__(self, port):
         self.reports, self.looks, self._port = [], 0, port
-        self.prober = Prober(on_unusable=self.reports.append)
+        self.prober = Prober(on_unusable=self.reports.extend)
 
     async def phase(self, tls):
         spec = CheckSpec(

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from collections.abc import Set as AbstractSet
 from functools import partial
 from pathlib import Path
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.kernel_info import Timeouts
@@ -47,7 +47,11 @@ from lvskeeper.daemon.director.rules.reused_ports import ReusedPorts
 from lvskeeper.daemon.director.rules.server_tcp_options import ServerTcpOptions
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
 from lvskeeper.daemon.director.services.client_resets import ClientResets
-from lvskeeper.daemon.director.services.config_warnings import config_warnings, online_cpus
+from lvskeeper.daemon.director.services.config_warnings import (
+    address_gaps,
+    config_warnings,
+    online_cpus,
+)
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
 from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.director.services.overrides import Overrides
@@ -85,6 +89,9 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import format_duration
+
+if TYPE_CHECKING:
+    from lvskeeper.observe.events.event import Event
 
 SCRIPT_TIMEOUT: Final = 5.0
 """Seconds that running scripts get to finish at shutdown."""
@@ -133,6 +140,7 @@ class Reconciler:
 
         self._sysctls = ManagedSysctls(emit)
         self._notifier = DirectorNotifier(emit, post)
+        self._warnings: list[Event] = []
         self.nft_ruleset = NftRuleset(emit)
         self.replies = ReplyWatch(emit)
         self.server_tcp_options = ServerTcpOptions(emit)
@@ -356,7 +364,8 @@ class Reconciler:
         self._notifier.release()
         self.vips.hold(self.virtual_servers, table.unserved(keys))
         await self.retrying.guarded("virtual addresses", self.vips.reconcile)
-        for warning in config_warnings(spec, table.traits.dialect, online_cpus()):
+        self._warnings = config_warnings(spec, table.traits.dialect, online_cpus())
+        for warning in self._warnings:
             self.emit(warning)
 
         if not table.traits.native_fullnat:
@@ -393,6 +402,10 @@ class Reconciler:
             *self.vips.problems(),
             *(problem for component in self.components for problem in component.problems()),
             *self.retrying.failures,
+            *self.health.problems(),
+            *self.server_tcp_options.problems(),
+            *self._notifier.problems(),
+            *address_gaps(self._warnings),
             *(
                 ProblemView.of(ProblemKind.FILE_UNUSABLE, event.message, event.hint)
                 for event in self._unread

@@ -13,7 +13,7 @@ from lvskeeper.core.health.spec import CheckSpec
 PING, RELOAD = b"p", b"r"
 """What the supervisor sends on its own channel. The check process answers each with an empty line.
 
-Any other line from it is a JSON string that says why renewed TLS files cannot be used.
+Any other line from it is a JSON list of all reasons why renewed TLS files cannot be used.
 """
 NO_ANSWER: Final = "the check process does not answer"
 

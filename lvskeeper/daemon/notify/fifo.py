@@ -64,6 +64,13 @@ class FifoWriter:
         """The ID of the user that owns the open pipe."""
         return os.fstat(self._fd).st_uid
 
+    @property
+    def problem(self) -> str:
+        """Why it takes no lines; empty if it does."""
+        if not self._full:
+            return ""
+        return f"FIFO {self.path} is full because no program reads it; events are dropped"
+
     def set_mode(self, mode: int) -> None:
         """Change the mode, if lvskeeper made the pipe."""
         if self._made:
@@ -156,9 +163,7 @@ class FifoWriter:
             if self._try(line):
                 return
             self._full = True
-            self._on_problem(
-                f"FIFO {self.path} is full because no program reads it; events are dropped"
-            )
+            self._on_problem(self.problem)
             self._loop.add_writer(self._fd, self._on_room)
         self._dropped += 1
         if not passing:

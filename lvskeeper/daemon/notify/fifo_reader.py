@@ -58,6 +58,8 @@ class FifoReader:
         self._stop = asyncio.Event()
         """Set some time after *ending*: the reader now gets a signal."""
         self._retry = asyncio.Event()
+        self.problem = ""
+        """How it has failed, while it waits for its next start."""
         self._task = asyncio.get_running_loop().create_task(self._run(after))
 
     @property
@@ -104,11 +106,13 @@ class FifoReader:
                 return
             pause = self._backoff.next(result.seconds)
             again = f"it is started again in {format_duration(pause)}"
-            name = self.script.argv[0]
-            self._on_problem(f"reader {name} of FIFO {self._path} {_how(result)}; {again}")
+            how = f"reader {self.script.argv[0]} of FIFO {self._path} {_how(result)}"
+            self._on_problem(f"{how}; {again}")
+            self.problem = "" if result.code == 0 else how
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(pause):
                     await self._retry.wait()
+            self.problem = ""
 
 
 def _how(result: ScriptResult) -> str:

@@ -1,7 +1,7 @@
 """The named pipes of one role, each with its reader: opens, keeps and closes them."""
 
 import os
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import final
 
 from msgspec import Struct
@@ -11,6 +11,8 @@ from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY, FifoReader
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.scripts.security import fifo_refusal
 from lvskeeper.daemon.specs.common import Fifo
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 
 
 @final
@@ -47,6 +49,7 @@ class Fifos:
         self._secure = False
         self._pipes: dict[str, _Pipe] = {}
         self._ending: list[FifoReader] = []
+        self._unusable: dict[str, str] = {}
 
     def replace(self, fifos: Iterable[Fifo], *, secure: bool) -> None:
         """Use *fifos* from now on; unchanged ones stay open.
@@ -55,6 +58,7 @@ class Fifos:
         that is reported, and the next call tries again.
         """
         self._secure = secure
+        self._unusable.clear()
         wanted: dict[str, Fifo] = {}
         for fifo in fifos:
             known = wanted.get(fifo.path)
@@ -74,6 +78,13 @@ class Fifos:
         for pipe in self._pipes.values():
             pipe.writer.write(subject, line, passing=passing)
 
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield why lines do not reach a reader now."""
+        texts = [*self._unusable.values()]
+        for pipe in self._pipes.values():
+            texts += pipe.writer.problem, pipe.reader.problem if pipe.reader else ""
+        return (ProblemView.of(ProblemKind.FIFO_FAILS, text) for text in texts if text)
+
     def leave(self) -> None:
         """Close all pipes; their readers may read to the end."""
         for path in list(self._pipes):
@@ -86,6 +97,7 @@ class Fifos:
 
     def _put(self, fifo: Fifo) -> None:
         """Open the pipe, or apply the changes in *fifo* if it is open already."""
+        self._unusable.pop(fifo.path, None)
         pipe = self._pipes.get(fifo.path)
         if pipe is not None and not pipe.writer.there():
             self._leave(self._pipes.pop(fifo.path))
@@ -95,7 +107,7 @@ class Fifos:
                 pipe = _Pipe(fifo, FifoWriter(fifo, self._on_problem, self._runner))
             except (OSError, ValueError) as error:
                 reason = error.strerror if isinstance(error, OSError) else error
-                self._on_problem(f"FIFO {fifo.path} cannot be used: {reason}")
+                self._refuse(fifo, str(reason))
                 return
             self._pipes[fifo.path] = pipe
         elif (pipe.spec.user, pipe.spec.group) != (fifo.user, fifo.group):
@@ -108,7 +120,11 @@ class Fifos:
             pipe.is_trusted = True
             self._put_reader(pipe)
         elif fifo.reader is not None:
-            self._on_problem(f"FIFO {fifo.path} cannot be used: {problem.reason}. {problem.hint}")
+            self._refuse(fifo, f"{problem.reason}. {problem.hint}")
+
+    def _refuse(self, fifo: Fifo, reason: str) -> None:
+        text = self._unusable[fifo.path] = f"FIFO {fifo.path} cannot be used: {reason}"
+        self._on_problem(text)
 
     def _put_reader(self, pipe: _Pipe) -> None:
         """Start the configured reader of *pipe* after the old one has ended, if it has changed.

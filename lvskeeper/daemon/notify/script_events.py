@@ -1,12 +1,16 @@
 """Turns the outcome of a notify script into events."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome
 from lvskeeper.daemon.specs.common import Script
 from lvskeeper.observe.events import notify as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import format_duration
+
+SHOWN_OUTPUT: Final = 400
+"""Characters that views keep from the end of a script's output."""
 
 
 def script_events(outcome: ScriptOutcome) -> Iterator[Event]:
@@ -16,7 +20,8 @@ def script_events(outcome: ScriptOutcome) -> Iterator[Event]:
         yield events.ScriptsSkipped(outcome.subject, outcome.skipped)
     if outcome.ok:
         took = format_duration(outcome.seconds)
-        yield events.ScriptDone(outcome.subject, command, took, arguments)
+        output = outcome.output.strip()[-SHOWN_OUTPUT:]
+        yield events.ScriptDone(outcome.subject, command, took, arguments, output)
     else:
         output = outcome.output.strip()
         yield events.ScriptFailed(

@@ -13,8 +13,8 @@ from typing import Final, final
 from lvskeeper.daemon.ipc.checks import PING, RELOAD
 from lvskeeper.daemon.runtime.backoff import Backoff
 from lvskeeper.daemon.runtime.fork import describe_status, end_child, fork_child
+from lvskeeper.daemon.runtime.unusable_tls_files import UnusableTlsFiles
 from lvskeeper.observe.events import catalogue as events
-from lvskeeper.observe.events.health import TlsFilesUnusable
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
@@ -33,6 +33,7 @@ class CheckProcess:
     def __init__(self, router: socket.socket, emit: Emit, tasks: asyncio.TaskGroup) -> None:
         self._router: Final = router
         self._emit: Final = emit
+        self.tls_files: Final = UnusableTlsFiles(emit)
         self._channel: socket.socket | None = None
         self._running: Final = tasks.create_task(self._run())
 
@@ -68,6 +69,7 @@ class CheckProcess:
                     with contextlib.suppress(ConnectionError), child.sock:
                         await self._watch(child.sock)
                 finally:
+                    self.tls_files.update(())
                     child.release()
                     why = describe_status(await end_child(child, END_TIMEOUT))
             pause = backoff.next(time.monotonic() - born)
@@ -86,7 +88,7 @@ class CheckProcess:
                     return
                 *lines, unread = (unread + data).split(b"\n")
                 for line in filter(None, lines):
-                    self._emit(TlsFilesUnusable(json.loads(line)))
+                    self.tls_files.update(json.loads(line))
                 missed = 0
             except TimeoutError:
                 missed += 1

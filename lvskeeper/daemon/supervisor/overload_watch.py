@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import socket
 import time
+from collections.abc import Iterator
 from typing import Final, final
 
 from lvskeeper.daemon.ipc.channel import Loaded
@@ -19,6 +20,8 @@ from lvskeeper.kernel.system.namespace import inside_ipvs_namespace, ipvs_namesp
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_duration
 
 INTERVAL: Final = 1.0
@@ -34,6 +37,13 @@ class OverloadWatch:
         self._emit = emit
         self._wanted: dict[str | None, tuple[OwnPackets, ...]] = {}
         self._tasks: list[asyncio.Task[None]] = []
+        self._full: dict[str | None, list[str]] = {}
+
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield a problem for each table that is full."""
+        for table in sorted({table for full in self._full.values() for table in full}):
+            text = f"the kernel has little or no room for {table}"
+            yield ProblemView.of(ProblemKind.TABLE_FULL, text, part=table)
 
     async def apply(self, loaded: Loaded | None, tasks: asyncio.TaskGroup) -> None:
         """Protect the peer traffic of *loaded* from now on; ``None`` stops watching."""
@@ -47,7 +57,7 @@ class OverloadWatch:
         for task in self._tasks:
             task.cancel()
             await asyncio.wait({task})
-        self._wanted = wanted
+        self._wanted, self._full = wanted, {}
         self._tasks = [
             tasks.create_task(self._watch(*place)) for place in wanted.items() if place[1]
         ]
@@ -60,7 +70,7 @@ class OverloadWatch:
             with contextlib.suppress(OperatorError, OSError), inside_ipvs_namespace(namespace):
                 full = tables.poll(began)
                 is_left = may_be_left and not full and numbered(TABLE) in lasting_tables()
-            may_be_left = bool(full)
+            may_be_left, self._full[namespace] = bool(full), full
             if is_left:  # by a killed process; with room in the tables, a new one only cleans up
                 await self._run(packets, tables, of_ipvs=namespace is not None)
             if not full:

@@ -5,7 +5,7 @@ import contextlib
 import os
 import time
 from pathlib import Path
-from typing import Final, assert_never, final
+from typing import TYPE_CHECKING, Final, assert_never, final
 
 import msgspec
 
@@ -44,7 +44,12 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager, RoleSlot
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import HandoverProgressView, IpvsProcessView, OverridesView
+from lvskeeper.observe.views.director import (
+    HandoverProgressView,
+    IpvsProcessView,
+    OverridesView,
+    ProblemView,
+)
 from lvskeeper.observe.views.nodes import DirectorHealth
 from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import (
@@ -55,6 +60,9 @@ from lvskeeper.observe.views.snapshot import (
     ReloadView,
     RoleView,
 )
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
 
 ROLE_TIMEOUT: Final = 3.0
 """Seconds. How long a role may take to answer; it sends a heartbeat every second."""
@@ -116,6 +124,7 @@ class RequestHandler:
         )
         event_history.on_entry = self.flight_recorder.on_entry
         self.snmp_problem = self.mail_failure = ""
+        self.own_problems: Callable[[], Iterable[ProblemView]] = tuple
         self._file = file
         self._started = time.monotonic()
         self._generation = 0
@@ -335,6 +344,7 @@ class RequestHandler:
             mistakes=self._reloads.running.mistakes if self._reloads.running else (),
             warnings=self._reloads.running.other_warnings if self._reloads.running else (),
             mail_failure=self.mail_failure,
+            refusals=tuple(self.own_problems()),
             state_problem=self.event_history.problem,
         )
 

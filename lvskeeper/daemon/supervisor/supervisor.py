@@ -73,6 +73,7 @@ from lvskeeper.kernel_names import daemon_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.snapshot import ReloadView
 from lvskeeper.units import format_duration
 
@@ -158,6 +159,7 @@ class Supervisor:
             run_dir=settings.run_dir,
             dry_run=settings.dry_run,
         )
+        self._request_handler.own_problems = self._own_problems
         self._loader = ConfigLoader(settings.file, settings.load_options)
         self._config_applier = ConfigApplier(self._role_manager, self._request_handler, emit)
         self._reporter = ReloadReporter(
@@ -478,6 +480,11 @@ class Supervisor:
             # A dry run leaves its ports to the daemon that serves.
             rules = msgspec.structs.replace(rules, cluster=None, web=None)
         await self._control_process.apply_access_rules(rules, self._tasks)
+
+    def _own_problems(self) -> Iterator[ProblemView]:
+        yield from self._overload_watch.problems()
+        if self._checks is not None:
+            yield from self._checks.tls_files.problems()
 
     async def _apply_checks(self, loaded: Loaded | None) -> None:
         """Run the check process if *loaded* needs it; the router's first orders wait for it."""

@@ -21,9 +21,9 @@ NICE: Final = -10
 
 
 async def _serve(supervisor: socket.socket, router: socket.socket) -> None:
-    def report(reason: str) -> None:
+    def report(reasons: list[str]) -> None:
         with contextlib.suppress(OSError):  # the supervisor has ended, or is stuck
-            supervisor.send(msgspec.json.encode(reason) + b"\n")
+            supervisor.send(msgspec.json.encode(reasons) + b"\n")
 
     loop, checks = asyncio.get_running_loop(), ServiceChecks(report)
     loop.set_exception_handler(abort_on_unhandled_error)

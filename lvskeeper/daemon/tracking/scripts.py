@@ -63,6 +63,7 @@ class _Track(Struct):
     """The current run has timed out and was counted as a failure."""
     skipped: bool = False
     last: ScriptEnd | None = None
+    ended: float = 0.0
     reason: str = ""
     """The reported reason why it could not be started."""
     reported: Status = field(default_factory=lambda: Status(None))
@@ -122,7 +123,8 @@ class TrackedScripts:
             before = by_name.get(script.name) or by_command.get(_work_of(script))
             machine = ScriptTracker(script.spec, due, before.machine.status if before else UNKNOWN)
             track = _Track(script, machine, TrackId(self._kind, script.name))
-            track.last = before.last if before else None
+            if before is not None:
+                track.last, track.ended = before.last, before.ended
             track.reported = track.machine.status
             self._tracks[script.name] = track
             self._arm(track)
@@ -141,11 +143,12 @@ class TrackedScripts:
         """Return whether the status of the script *name* seems about to change."""
         return name in self._tracks and self._tracks[name].machine.is_doubted(now)
 
-    def failure(self, track: TrackId) -> ScriptEnd | None:
-        """Return the last run of *track*, if it is a script that has failed."""
+    def last_run(self, track: TrackId) -> tuple[ScriptEnd, float] | None:
+        """Return how and when the last run of *track* ended, if it is one of these."""
         script = self._tracks.get(track.name)
-        end = script.last if script is not None and script.id == track else None
-        return end if end is not None and end.status != 0 else None
+        if script is None or script.id != track or script.last is None:
+            return None
+        return script.last, script.ended
 
     async def close(self) -> None:
         """Stop all scripts; this takes a few seconds at worst."""
@@ -291,7 +294,7 @@ class TrackedScripts:
     def _report_result(self, track: _Track, end: ScriptEnd) -> None:
         """Report what the result *end* has changed; the state machine has counted it already."""
         name, status, last = track.spec.name, track.machine.status, track.last
-        track.last = end
+        track.last, track.ended = end, asyncio.get_running_loop().time()
         if end.error != track.reason:
             track.reason = end.error
             if end.error:

@@ -71,9 +71,9 @@ class Tracking:
             return self._scripts.is_doubted(track.name, now)
         return track.kind is TrackKind.PROCESS and self._processes.is_doubted(track.name)
 
-    def failure(self, track: TrackId) -> ScriptEnd | None:
-        """Return the last run of the script *track*, if it has failed."""
-        return self._scripts.failure(track)
+    def last_run(self, track: TrackId) -> tuple[ScriptEnd, float] | None:
+        """Return how and when the last run of the script *track* ended."""
+        return self._scripts.last_run(track)
 
     def process_failure(self, track: TrackId) -> str:
         """Return why the tracked process *track* has failed, if it has."""

@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -62,6 +63,7 @@ class ListUnusable(Event, frozen=True):
 
     NAME: ClassVar = "list_unusable"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.FILE_UNUSABLE,)
     CURE: ClassVar = (
         "Restore the file; lvskeeper then reads it. `lvskeeper check` shows its errors."
     )

@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -21,6 +22,7 @@ class BfdSessionDown(Event, frozen=True):
 
     NAME: ClassVar = "bfd_session_down"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.BFD_DOWN, Kind.FAST_FAILOVER_OFF)
     CURE: ClassVar = (
         "If the neighbour runs, look for a link that loses packets, a firewall that drops UDP to "
         "port 3784 or 4784, or a machine that is too busy for the interval."
@@ -52,6 +54,7 @@ class BfdSocketFailed(Event, frozen=True):
 
     NAME: ClassVar = "bfd_socket_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.BFD_DOWN, Kind.FAST_FAILOVER_OFF)
     CURE: ClassVar = "Follow the instruction in `hint`."
     reason: Annotated[str, "error of the kernel"]
     hint: Annotated[str, "what to do"]
@@ -63,6 +66,7 @@ class BfdSendFailed(Event, frozen=True):
 
     NAME: ClassVar = "bfd_send_failed"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.BFD_DOWN, Kind.FAST_FAILOVER_OFF)
     CURE: ClassVar = "Follow the instruction in `hint`."
     session: Annotated[str, "name of the session"]
     reason: Annotated[str, "error of the kernel"]
@@ -75,6 +79,7 @@ class BfdLate(Event, frozen=True):
 
     NAME: ClassVar = "bfd_late"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It reports one delay."
     CURE: ClassVar = (
         "Set `bfd_rt_priority` and `bfd_no_swap`, reduce the load of the machine, or use longer "
         "intervals."

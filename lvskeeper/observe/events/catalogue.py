@@ -8,6 +8,7 @@ to do, and the annotated fields what the event contains. Event names and fields 
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -46,6 +47,7 @@ class ConfigurationRefused(Event, frozen=True):
 
     NAME: ClassVar = "configuration_refused"
     LEVEL: ClassVar = Level.ERROR
+    MOMENTARY: ClassVar = "The daemon ends."
     CURE: ClassVar = "Correct the first error; `lvskeeper check FILE` lists all of them."
     file: Annotated[str, "configuration file"]
     errors: Annotated[int, "number of errors"]
@@ -58,6 +60,8 @@ class ConfigurationWarned(Event, frozen=True):
 
     NAME: ClassVar = "configuration_warned"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.FILE_MISTAKE,)
+    MOMENTARY: ClassVar = "The other warnings are advice, which `lvskeeper check` repeats."
     CURE: ClassVar = "Run `lvskeeper check FILE`: it shows each warning with a hint."
     file: Annotated[str, "configuration file"]
     warnings: Annotated[int, "number of warnings"]
@@ -86,6 +90,7 @@ class ReloadRefused(Event, frozen=True):
 
     NAME: ClassVar = "reload_refused"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.RELOAD_FAILED,)
     CURE: ClassVar = "Correct the errors that `lvskeeper check FILE` lists, then reload again."
     file: Annotated[str, "configuration file"]
     errors: Annotated[int, "number of errors"]
@@ -98,6 +103,7 @@ class ReloadLostService(Event, frozen=True):
 
     NAME: ClassVar = "reload_lost_service"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.RELOAD_FAILED,)
     CURE: ClassVar = "Remove the cause that `what` names, or restore the old file; then reload."
     what: Annotated[str, "the lost VRRP instances and virtual servers, each with the reason"]
 
@@ -108,6 +114,8 @@ class ApplyFailed(Event, frozen=True):
 
     NAME: ClassVar = "apply_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.RELOAD_FAILED, Kind.PROCESS_SILENT)
+    MOMENTARY: ClassVar = "At a start, the daemon ends."
     CURE: ClassVar = "Follow the instruction in `hint`."
     message: Annotated[str, "what failed, and why"]
     hint: Annotated[str, "what to do"]
@@ -119,6 +127,7 @@ class StartDelayed(Event, frozen=True):
 
     NAME: ClassVar = "start_delayed"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The start soon succeeds, or the daemon ends."
     CURE: ClassVar = "Nothing, if the start succeeds: a module was still loading."
     message: Annotated[str, "what is missing"]
     limit: Annotated[str, "for how long it is retried"]
@@ -133,6 +142,7 @@ class UpkeepFailed(Event, frozen=True):
 
     NAME: ClassVar = "upkeep_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES, Kind.FILE_UNUSABLE, Kind.TABLE_FULL)
     CURE: ClassVar = "Follow the instruction in `hint`."
     message: Annotated[str, "what failed, and why"]
     hint: Annotated[str, "what to do"]
@@ -147,6 +157,7 @@ class KernelTableFull(Event, frozen=True):
 
     NAME: ClassVar = "kernel_table_full"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.TABLE_FULL, Kind.CONNTRACK_FULL)
     CURE: ClassVar = (
         "Raise `net.netfilter.nf_conntrack_max`, or `net.ipv4.neigh.default.gc_thresh3` and the "
         "same for IPv6."
@@ -184,6 +195,7 @@ class OperationRefused(Event, frozen=True):
 
     NAME: ClassVar = "operation_refused"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.SERVICE_IN_DOUBT, Kind.SERVER_DOWN)
     CURE: ClassVar = "Remove the cause that `reason` names, for example a missing kernel module."
     operation: Annotated[str, "the change"]
     reason: Annotated[str, "why the kernel refused it"]
@@ -230,6 +242,8 @@ class RoleDied(Event, frozen=True):
 
     NAME: ClassVar = "role_died"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.PROCESS_SILENT, Kind.PROCESS_DIES)
+    MOMENTARY: ClassVar = "A single restart repairs it."
     CURE: ClassVar = "Find the cause in the log lines before this one; report a traceback as a bug."
     process: Annotated[str, "director or router"]
     status: Annotated[str, "exit status or signal"]
@@ -252,6 +266,7 @@ class StopIncomplete(Event, frozen=True):
 
     NAME: ClassVar = "stop_incomplete"
     LEVEL: ClassVar = Level.ERROR
+    MOMENTARY: ClassVar = "The daemon ends."
     CURE: ClassVar = (
         "Remove them with `ipvsadm -D`, `nft delete table inet lvskeeper` or `ip address del`."
     )
@@ -276,6 +291,8 @@ class RoleStuck(Event, frozen=True):
 
     NAME: ClassVar = "role_stuck"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.PROCESS_SILENT, Kind.PROCESS_DIES)
+    MOMENTARY: ClassVar = "A single restart repairs it."
     CURE: ClassVar = (
         "Check whether the machine is overloaded: a role sends a heartbeat every second."
     )
@@ -334,6 +351,7 @@ class DriftRepaired(Event, frozen=True):
 
     NAME: ClassVar = "drift_repaired"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The table is repaired already."
     CURE: ClassVar = (
         "Find the program that writes: ipvsadm, keepalived, another lvskeeper or a boot script."
     )
@@ -359,6 +377,7 @@ class SysctlWrong(Event, frozen=True):
 
     NAME: ClassVar = "sysctl_wrong"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
     CURE: ClassVar = (
         "Set it in /etc/sysctl.d, or let lvskeeper set it with `lvs_manage_sysctls yes`."
     )
@@ -374,6 +393,7 @@ class LogLinesLost(Event, frozen=True):
 
     NAME: ClassVar = "log_lines_lost"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The log works again."
     CURE: ClassVar = "Find out why the journal, the pipe or the terminal does not read."
     lines: Annotated[int, "lines that were dropped"]
 
@@ -384,6 +404,7 @@ class DumpFailed(Event, frozen=True):
 
     NAME: ClassVar = "dump_failed"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It concerns one request."
     CURE: ClassVar = "Set `run --dump-dir` to a directory that the daemon's user may write to."
     file: Annotated[str, "its name"]
     reason: Annotated[str, "why"]

@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -11,6 +12,7 @@ class NodeHealthDiffers(Event, frozen=True):
 
     NAME: ClassVar = "node_health_differs"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.NODES_DIFFER,)
     CURE: ClassVar = (
         "Run `lvskeeper explain rs NAME` on a node that sees a server down: it shows the failing "
         "check. Look for a missing route, or a firewall that does not admit this node."
@@ -38,6 +40,7 @@ class NodeConfigurationDiffers(Event, frozen=True):
 
     NAME: ClassVar = "node_configuration_differs"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.NODES_DIFFER,)
     CURE: ClassVar = "Copy the file to all nodes, and run `lvskeeper reload` on each."
     nodes: Annotated[str, "the nodes with each configuration"]
 

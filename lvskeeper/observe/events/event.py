@@ -5,6 +5,8 @@ from typing import ClassVar, final
 
 import msgspec
 
+from lvskeeper.observe.problem_kinds import ProblemKind
+
 
 @final
 class Level(IntEnum):
@@ -23,6 +25,10 @@ class Event(msgspec.Struct, frozen=True):
     NAME: ClassVar[str]
     LEVEL: ClassVar[Level] = Level.INFO
     CURE: ClassVar[str] = ""
+    PROBLEMS: ClassVar[tuple[ProblemKind, ...]] = ()
+    """For a warning or an error: ``status`` lists one of these for as long as its cause lasts."""
+    MOMENTARY: ClassVar[str] = ""
+    """Why it leaves no problem, or in which cases. A warning or an error needs one of the two."""
     PRIVATE: ClassVar[frozenset[str]] = frozenset()
     """Fields that the control socket shows, and no log: they may hold a secret."""
 

@@ -6,6 +6,7 @@ See :mod:`lvskeeper.observe.events.catalogue`.
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -14,6 +15,7 @@ class RulesetRepaired(Event, frozen=True):
 
     NAME: ClassVar = "ruleset_repaired"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The table is repaired already."
     CURE: ClassVar = (
         "Change firewall scripts to delete only their own tables instead of `flush ruleset`."
     )
@@ -28,6 +30,7 @@ class FirewallBlocks(Event, frozen=True):
 
     NAME: ClassVar = "firewall_blocks"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.FIREWALL,)
     CURE: ClassVar = "Run the command in `cure`, which is that of the firewall's own program."
     rule: Annotated[str, "the rule, its chain and program, and what it does to which services"]
     cure: Annotated[str, "the command that lets the clients pass"]
@@ -74,6 +77,9 @@ class TimestampKept(Event, frozen=True):
 
     NAME: ClassVar = "timestamp_kept"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = (
+        "It is advice about this kernel: most servers and protocols are not affected."
+    )
     CURE: ClassVar = (
         "Use Linux 5.18 or newer and nft 1.0.2 or newer, which support `reset tcp option`."
     )
@@ -90,6 +96,9 @@ class GuardMissing(Event, frozen=True):
 
     NAME: ClassVar = "guard_missing"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = (
+        "It is advice about this kernel: nothing fails until another program flushes the rules."
+    )
     CURE: ClassVar = (
         "Use Linux 5.12 or newer, or let firewall scripts delete only their own tables."
     )
@@ -130,6 +139,7 @@ class LocalAddressGap(Event, frozen=True):
 
     NAME: ClassVar = "local_address_gap"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SERVICE_IN_DOUBT,)
     CURE: ClassVar = "Add consecutive LIPs, at least one for each CPU that receives packets."
     service: Annotated[str, "the virtual service"]
     missing: Annotated[str, "the CPUs without a LIP, or the whole service"]
@@ -144,6 +154,7 @@ class OptionsPassedOver(Event, frozen=True):
 
     NAME: ClassVar = "options_passed_over"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It is advice at each start and reload: the global settings may be right."
     CURE: ClassVar = "Set the value for all virtual servers in `ipvs_sysctls`."
     option: Annotated[str, "the option"]
     virtual_servers: Annotated[str, "the virtual servers with this option; the first five by name"]
@@ -166,6 +177,7 @@ class LocalAddressFailed(Event, frozen=True):
 
     NAME: ClassVar = "local_address_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
     CURE: ClassVar = "Check with `ip link` that the device exists and its name is correct."
     address: Annotated[str, "the LIP"]
     device: Annotated[str, "its device"]
@@ -197,6 +209,7 @@ class LocalAddressCut(Event, frozen=True):
 
     NAME: ClassVar = "local_address_cut"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The address is gone, and new connections use the others."
     CURE: ClassVar = "To keep such connections, configure the LIP on its device outside lvskeeper."
     address: Annotated[str, "the LIP"]
     device: Annotated[str, "its device"]
@@ -211,6 +224,7 @@ class PoolNearlyFull(Event, frozen=True):
 
     NAME: ClassVar = "pool_nearly_full"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.PORTS_RUN_OUT,)
     CURE: ClassVar = "Add LIPs to the pool or widen its port range, then reload."
     pool: Annotated[str, "local-address group"]
     server: Annotated[str, "the real server with the fewest free ports"]
@@ -228,6 +242,7 @@ class PoolExhausted(Event, frozen=True):
 
     NAME: ClassVar = "pool_exhausted"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.PORTS_RUN_OUT,)
     CURE: ClassVar = "Add LIPs to the pool or widen its port range, then reload."
     pool: Annotated[str, "local-address group"]
     server: Annotated[str, "the real server with the fewest free ports"]
@@ -262,6 +277,7 @@ class ConntrackLost(Event, frozen=True):
 
     NAME: ClassVar = "conntrack_lost"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It reports one loss; new connections are not affected."
     CURE: ClassVar = (
         "Find the program that runs `conntrack -F` or `-D`, or a firewall that does so on reload."
     )
@@ -275,6 +291,7 @@ class ConntrackNearlyFull(Event, frozen=True):
 
     NAME: ClassVar = "conntrack_nearly_full"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.CONNTRACK_FULL,)
     CURE: ClassVar = (
         "Raise net.netfilter.nf_conntrack_max; `lvskeeper plan` shows what the pools need."
     )
@@ -291,6 +308,7 @@ class ConntrackFull(Event, frozen=True):
 
     NAME: ClassVar = "conntrack_full"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.CONNTRACK_FULL,)
     CURE: ClassVar = (
         "Raise net.netfilter.nf_conntrack_max; `lvskeeper plan` shows what the pools need."
     )

@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -22,6 +23,7 @@ class ChecksLate(Event, frozen=True):
 
     NAME: ClassVar = "checks_late"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.CHECKS_LATE,)
     CURE: ClassVar = "Raise `delay_loop`, or use cheaper checks: `SSL_GET` costs the most."
     late: Annotated[str, "how late the checks start now"]
 
@@ -40,6 +42,7 @@ class RealServerDown(Event, frozen=True):
 
     NAME: ClassVar = "real_server_down"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SERVER_DOWN,)
     CURE: ClassVar = "Examine the real server; `phase` and `reason` say where the probe failed."
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
@@ -73,6 +76,7 @@ class ProbeBroken(Event, frozen=True):
 
     NAME: ClassVar = "probe_broken"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.SERVICE_IN_DOUBT, Kind.SERVER_DOWN)
     CURE: ClassVar = (
         "Provide what `reason` names, for example a file, a source address or more open files."
     )
@@ -91,6 +95,7 @@ class RealServerHeld(Event, frozen=True):
 
     NAME: ClassVar = "real_server_held"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SERVER_DOWN,)
     CURE: ClassVar = "Find out why the server keeps failing; `flap_damping` sets the limits."
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
@@ -107,6 +112,8 @@ class CheckUnknown(Event, frozen=True):
 
     NAME: ClassVar = "check_unknown"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.CHECKS_LATE, Kind.SERVICE_IN_DOUBT)
+    MOMENTARY: ClassVar = "A probe that gets no clear answer shows no failure; `explain` has it."
     CURE: ClassVar = (
         "Look for `probe_broken` events and a high load. For a script check, see whether the "
         "process that runs scripts has stopped."
@@ -123,6 +130,7 @@ class CertificateExpires(Event, frozen=True):
 
     NAME: ClassVar = "certificate_expires"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.CERTIFICATE_EXPIRES,)
     CURE: ClassVar = "Renew the certificate on the real server."
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
@@ -140,6 +148,7 @@ class TlsFilesUnusable(Event, frozen=True):
 
     NAME: ClassVar = "tls_files_unusable"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.FILE_UNUSABLE,)
     CURE: ClassVar = (
         "Complete the renewal, and let the daemon's user read the new files. No reload is needed."
     )
@@ -180,6 +189,7 @@ class QuorumMissing(Event, frozen=True):
 
     NAME: ClassVar = "quorum_missing"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.QUORUM_LOST, Kind.SERVICE_DOWN)
     CURE: ClassVar = "Repair the real servers, or lower `quorum`."
     virtual_server: Annotated[str, "the virtual server"]
     weight: Annotated[int, "total weight of the real servers that are up"]
@@ -195,6 +205,7 @@ class QuorumLost(Event, frozen=True):
 
     NAME: ClassVar = "quorum_lost"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.QUORUM_LOST, Kind.SERVICE_DOWN)
     CURE: ClassVar = "Repair the real servers, or lower `quorum`."
     virtual_server: Annotated[str, "the virtual server"]
     weight: Annotated[int, "total weight of the real servers that are up"]
@@ -237,6 +248,7 @@ class RealServerSilent(Event, frozen=True):
 
     NAME: ClassVar = "real_server_silent"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.SERVICE_IN_DOUBT,)
     CURE: ClassVar = (
         "Run `lvskeeper doctor`: often a firewall on the director drops the replies. Otherwise "
         "look at the firewall and the routes of the real server."
@@ -267,6 +279,7 @@ class LipsRefused(Event, frozen=True):
 
     NAME: ClassVar = "lips_refused"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.LIPS_REFUSED,)
     CURE: ClassVar = (
         "Admit the LIPs in the firewall of the real server. If it admits them, check its route to "
         "them, and that no other machine has them."
@@ -291,6 +304,7 @@ class VirtualServerSilent(Event, frozen=True):
 
     NAME: ClassVar = "virtual_server_silent"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.SERVICE_SILENT,)
     CURE: ClassVar = "As for `real_server_silent`."
     virtual_server: Annotated[str, "the virtual server"]
 
@@ -310,6 +324,7 @@ class BackupServersServe(Event, frozen=True):
 
     NAME: ClassVar = "backup_servers_serve"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.SERVER_DOWN, Kind.QUORUM_LOST)
     CURE: ClassVar = "Repair the real servers that are down."
     virtual_server: Annotated[str, "the virtual server"]
     down: Annotated[str, "how many of its real servers are down"]

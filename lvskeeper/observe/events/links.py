@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -11,6 +12,7 @@ class VrrpLinkSilent(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_link_silent"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SILENT_LINK,)
     CURE: ClassVar = (
         "Check the switch port, the VLAN and the hypervisor's bridge of the director that gets no "
         "answer. If both get answers, check the link between their switches."
@@ -36,6 +38,7 @@ class VrrpAdvertsMissing(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_adverts_missing"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.ADVERTS_MISSING,)
     CURE: ClassVar = (
         "Look for a silent link, a firewall that drops IP protocol 112, or filtered multicast. "
         "Without `watch_links`, clients may get no answer meanwhile."
@@ -61,6 +64,7 @@ class VrrpTwoMasters(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_two_masters"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.TWO_MASTERS,)
     CURE: ClassVar = (
         "Their adverts do not arrive: look for a silent link, or a firewall that drops IP protocol "
         "112. With `watch_links` in `cluster`, one master remains in both cases."

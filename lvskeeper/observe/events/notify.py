@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -10,11 +11,12 @@ class ScriptDone(Event, frozen=True):
     """A notify or quorum script ended with status 0."""
 
     NAME: ClassVar = "script_done"
-    PRIVATE: ClassVar = frozenset({"arguments"})
+    PRIVATE: ClassVar = frozenset({"arguments", "output"})
     subject: Annotated[str, "the instance, group or server that changed its state"]
     command: Annotated[str, "the program"]
     took: Annotated[str, "its duration"]
     arguments: Annotated[str, "its arguments; not in logs, as they may hold a password"] = ""
+    output: Annotated[str, "its last output; not in logs either"] = ""
 
 
 @final
@@ -23,6 +25,7 @@ class ScriptWaiting(Event, frozen=True):
 
     NAME: ClassVar = "script_waiting"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The earlier script ends, or is killed at its time limit."
     CURE: ClassVar = "Make the earlier script faster, or set a shorter `notify_timeout`."
     subject: Annotated[str, "the instance, group or server that changed its state"]
     command: Annotated[str, "the program that waits"]
@@ -38,6 +41,7 @@ class ScriptsSkipped(Event, frozen=True):
 
     NAME: ClassVar = "scripts_skipped"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The script of the present state runs."
     CURE: ClassVar = "Make the script faster, or find out why the state changes so often."
     subject: Annotated[str, "the instance, group or server that changed its state"]
     skipped: Annotated[int, "scripts that were not run"]
@@ -50,6 +54,11 @@ class ScriptFailed(Event, frozen=True):
     NAME: ClassVar = "script_failed"
     PRIVATE: ClassVar = frozenset({"arguments"})
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.NOTIFY_FAILED,)
+    MOMENTARY: ClassVar = (
+        "Only the scripts of a master count: the others often fail because there is nothing to "
+        "stop."
+    )
     CURE: ClassVar = "Run the command by hand as the script user; `output` has its last lines."
     subject: Annotated[str, "the instance, group or server that changed its state"]
     command: Annotated[str, "the program"]
@@ -64,6 +73,10 @@ class NotifyProblem(Event, frozen=True):
 
     NAME: ClassVar = "notify_troubled"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.FIFO_FAILS,)
+    MOMENTARY: ClassVar = (
+        "A lost line, a refused owner and a reader that ends with status 0 are single incidents."
+    )
     CURE: ClassVar = "Check that the FIFO exists and that its reader runs and reads."
     detail: Annotated[str, "the problem"]
 
@@ -82,6 +95,7 @@ class MailFailed(Event, frozen=True):
 
     NAME: ClassVar = "mail_failed"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It concerns one mail; `status` has a note until the next one is taken."
     CURE: ClassVar = "Check `smtp_server` and the error in `detail`."
     detail: Annotated[str, "subject of the mail, and the error"]
 
@@ -101,6 +115,7 @@ class SnmpFailed(Event, frozen=True):
 
     NAME: ClassVar = "snmp_failed"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SNMP_FAILS,)
     CURE: ClassVar = "Start snmpd with `master agentx`, and let lvskeeper's user use its socket."
     socket: Annotated[str, "the AgentX socket"]
     reason: Annotated[str, "why"]

@@ -86,6 +86,7 @@ class OverrideOrphaned(Event, frozen=True):
 
     NAME: ClassVar = "override_orphaned"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The order affects no server, and expires."
     CURE: ClassVar = (
         "If the server will not return, end the override with `lvskeeper undrain` or `enable`."
     )
@@ -133,6 +134,7 @@ class ReloadRolledBack(Event, frozen=True):
 
     NAME: ClassVar = "reload_rolled_back"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The configuration that worked runs again."
     CURE: ClassVar = (
         "Correct the configuration file before the next start: it still has the rejected version."
     )

@@ -6,6 +6,7 @@ See :mod:`lvskeeper.observe.events.catalogue`.
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -26,6 +27,7 @@ class ToaUnavailable(Event, frozen=True):
 
     NAME: ClassVar = "toa_unavailable"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
     CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
@@ -40,6 +42,7 @@ class ProxyProtocolUnavailable(Event, frozen=True):
 
     NAME: ClassVar = "proxy_protocol_unavailable"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
     CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
@@ -51,6 +54,7 @@ class ProxyProtocolMismatch(Event, frozen=True):
 
     NAME: ClassVar = "proxy_protocol_mismatch"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.PROXY_MISMATCH,)
     CURE: ClassVar = "Follow the instruction in `hint`."
     real_server: Annotated[str, "address and port"]
     reason: Annotated[str, "how it reacts"]
@@ -74,6 +78,7 @@ class FastPathUnavailable(Event, frozen=True):
 
     NAME: ClassVar = "fast_path_unavailable"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
     CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
@@ -85,6 +90,7 @@ class ProgramsRepaired(Event, frozen=True):
 
     NAME: ClassVar = "programs_repaired"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The programs are attached again already."
     CURE: ClassVar = (
         "Let scripts with `tc` delete only their own filters, and keep the qdisc clsact."
     )
@@ -98,6 +104,7 @@ class ProgramsBypassed(Event, frozen=True):
 
     NAME: ClassVar = "programs_bypassed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.FEATURE_FAILS,)
     CURE: ClassVar = "Follow the hint."
     keyword: Annotated[str, "the keyword that needs them"]
     reason: Annotated[str, "the servers, the effect and the cause"]

@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -14,6 +15,7 @@ class RealServerSuspect(Event, frozen=True):
 
     NAME: ClassVar = "real_server_suspect"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SERVER_SUSPECT,)
     CURE: ClassVar = "Examine the real server; its new clients reach the other servers meanwhile."
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
@@ -47,6 +49,7 @@ class RealServerUnprobed(Event, frozen=True):
 
     NAME: ClassVar = "real_server_unprobed"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It is advice: the server may admit only clients. `explain` has it."
     CURE: ClassVar = (
         "Let the director connect to the port of the real server. If that listens only at the "
         "virtual address, add `check_vip`."

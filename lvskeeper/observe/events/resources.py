@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -32,6 +33,7 @@ class ResourceFailed(Event, frozen=True):
 
     NAME: ClassVar = "resource_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.RESOURCE_FAILS, Kind.RESOURCE_STAYS, Kind.RESOURCE_GAVE_WAY)
     CURE: ClassVar = "Read `output`, and run the command by hand as the same user."
     resource: Annotated[str, "its name"]
     command: Annotated[str, "`start`, `check` or `stop`"]

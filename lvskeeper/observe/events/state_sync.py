@@ -6,6 +6,7 @@ See :mod:`lvskeeper.observe.events.catalogue`.
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -32,6 +33,7 @@ class StateSyncLost(Event, frozen=True):
 
     NAME: ClassVar = "state_sync_lost"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.SYNC_CUTS,)
     CURE: ClassVar = (
         "Install the package conntrackd and run `systemctl disable --now conntrackd`, because its "
         "own service is not needed, or correct what `reason` names."
@@ -49,6 +51,7 @@ class StateSyncPeerLost(Event, frozen=True):
 
     NAME: ClassVar = "state_sync_peer_lost"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SYNC_CUTS,)
     CURE: ClassVar = (
         "Check that conntrackd runs on the peer and that the link passes UDP in both directions."
     )
@@ -71,6 +74,7 @@ class StateSyncWithholds(Event, frozen=True):
 
     NAME: ClassVar = "state_sync_withholds"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.TWO_MASTERS, Kind.ADDRESS_CLAIMED)
     CURE: ClassVar = "Check the links of both directors, and whether VRRP passes between them."
     own: Annotated[int, "connections that it had when it stopped sending"]
 
@@ -81,6 +85,8 @@ class StateSyncProblem(Event, frozen=True):
 
     NAME: ClassVar = "state_sync_troubled"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SYNC_CUTS,)
+    MOMENTARY: ClassVar = "Lost copies are sent again."
     CURE: ClassVar = (
         "If `overruns` grows, leave out short connections with `copy_after 1` in `state_sync`, or"
         " use a faster CPU. If `refused` grows, set the same nf_conntrack_max on both directors."
@@ -135,6 +141,7 @@ class StateSyncCuts(Event, frozen=True):
 
     NAME: ClassVar = "state_sync_cuts"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SYNC_CUTS,)
     CURE: ClassVar = "Remove the causes in `reasons`; `kill -USR1` logs the counters behind them."
     reasons: Annotated[str, "why connections would be cut"]
 

@@ -6,6 +6,7 @@ See :mod:`lvskeeper.observe.events.catalogue`.
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -14,6 +15,8 @@ class SynProxyMismatch(Event, frozen=True):
 
     NAME: ClassVar = "syn_proxy_mismatch"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SERVICE_IN_DOUBT,)
+    MOMENTARY: ClassVar = "A promise below the servers' values is advice: it only costs throughput."
     CURE: ClassVar = (
         "Give all real servers the same MTU and tcp_rmem; leave syn_proxy_mss and syn_proxy_wscale "
         "at auto, or set them to what the servers offer."
@@ -73,6 +76,7 @@ class SynFloodStarted(Event, frozen=True):
 
     NAME: ClassVar = "syn_flood_started"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SYN_FLOOD,)
     CURE: ClassVar = "Nothing, unless the link is full; `syn_flood_ended` reports the end."
     syns: Annotated[int, "SYNs since the flood started"]
     handshakes: Annotated[int, "handshakes that clients completed since then"]

@@ -3,6 +3,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 
 @final
@@ -22,6 +23,7 @@ class VipBindFailed(Event, frozen=True):
 
     NAME: ClassVar = "vip_bind_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
     CURE: ClassVar = "Follow the instruction in `hint`."
     change: Annotated[str, "the requested change"]
     reason: Annotated[str, "why the kernel refused it"]
@@ -34,6 +36,7 @@ class VipUnanswered(Event, frozen=True):
 
     NAME: ClassVar = "vip_unanswered"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.SERVER_DOWN,)
     CURE: ClassVar = (
         "Do on the real server what the event says; docs/guides/dr.md and tun.md have all steps."
     )
@@ -53,6 +56,7 @@ class VipChecksUnavailable(Event, frozen=True):
 
     NAME: ClassVar = "vip_checks_unavailable"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES, Kind.FEATURE_FAILS)
     CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
@@ -89,6 +93,8 @@ class VipLost(Event, frozen=True):
 
     NAME: ClassVar = "vip_lost"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.ADDRESS_MISSING,)
+    MOMENTARY: ClassVar = "Usually it is restored at once."
     CURE: ClassVar = (
         "Find the program in `by`. Usual causes are systemd-networkd (set KeepConfiguration=yes "
         "and ManageForeignRoutes=no), NetworkManager (set the device to unmanaged) and DHCP "
@@ -106,6 +112,7 @@ class VipClaimed(Event, frozen=True):
 
     NAME: ClassVar = "vip_claimed"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.ADDRESS_CLAIMED, Kind.TWO_MASTERS)
     CURE: ClassVar = (
         "Find the machine by its MAC address; `lvskeeper doctor` names real servers. If it is a "
         "real server with DR, keep its address, and set arp_ignore 1 and arp_announce 2 there "
@@ -137,6 +144,8 @@ class VipStray(Event, frozen=True):
 
     NAME: ClassVar = "vip_stray"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.ADDRESS_ON_BACKUP,)
+    MOMENTARY: ClassVar = "Usually it is removed at once."
     CURE: ClassVar = (
         "Find the program that added it, for example a network manager or another VRRP daemon. If"
         " the address belongs to this machine itself, set `priority 255` for the instance."
@@ -168,6 +177,7 @@ class VipRefused(Event, frozen=True):
 
     NAME: ClassVar = "vip_refused"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
     CURE: ClassVar = (
         "Correct the entry or its device. lvskeeper retries every 10 s, and after each change of "
         "interfaces and addresses."
@@ -184,6 +194,7 @@ class VipNotServed(Event, frozen=True):
 
     NAME: ClassVar = "vip_not_served"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.VIP_NOT_SERVED,)
     CURE: ClassVar = "Follow the instruction in `hint`."
     instance: Annotated[str, "name of the instance"]
     track: Annotated[str, "the check"]
@@ -197,6 +208,7 @@ class VipPortGone(Event, frozen=True):
 
     NAME: ClassVar = "vip_port_gone"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.VIP_PORT_GONE,)
     CURE: ClassVar = "Start that program, and track it. If it is meant to be off, reload."
     instance: Annotated[str, "name of the instance"]
     port: Annotated[str, "protocol and port"]

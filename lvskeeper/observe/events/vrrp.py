@@ -6,6 +6,7 @@
 from typing import Annotated, ClassVar, final
 
 from lvskeeper.observe.events.event import Event, Level
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.typing_compat import override
 
 
@@ -44,6 +45,7 @@ class VrrpFaultsChanged(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_faults_changed"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.INSTANCE_FAULT, Kind.NO_MASTER, Kind.CHECK_CANNOT_RUN)
     CURE: ClassVar = "Remove the causes in `faults`; the instance then leaves FAULT by itself."
     instance: Annotated[str, "name of the instance"]
     faults: Annotated[str, "all current reasons; `none`, as a notice, if there are none left"]
@@ -63,6 +65,7 @@ class VrrpImpaired(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_impaired"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.INSTANCE_IMPAIRED, Kind.UNHEALTHY_MASTER, Kind.CHECK_CANNOT_RUN)
     CURE: ClassVar = "Remove the causes in `impairments`; the normal priority then returns."
     instance: Annotated[str, "name of the instance"]
     impairments: Annotated[
@@ -93,6 +96,7 @@ class VrrpContentionBegan(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_contention_began"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.TWO_MASTERS,)
     CURE: ClassVar = (
         "Wait for an advert interval: this usually ends by itself. If it lasts, adverts pass in "
         "one direction only: look for filtered multicast, a firewall that drops IP protocol 112, "
@@ -133,6 +137,7 @@ class VrrpBfdMissing(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_bfd_missing"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.FAST_FAILOVER_OFF,)
     CURE: ClassVar = (
         "Set `fast_failover` on the master too, and let UDP port 3784 through. "
         "`lvskeeper status bfd` shows the session."
@@ -147,6 +152,7 @@ class VrrpBfdFalseAlarm(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_bfd_false_alarm"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.FAST_FAILOVER_OFF,)
     CURE: ClassVar = (
         "Set `bfd_rt_priority` on both routers, or a longer interval in `fast_failover`. Check "
         "whether the link or a firewall drops UDP packets to port 3784."
@@ -172,6 +178,7 @@ class VrrpLate(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_late"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It reports one delay."
     CURE: ClassVar = (
         "Reduce the load of the machine, or set `vrrp_rt_priority`, `vrrp_no_swap` or a longer "
         "`advert_int`."
@@ -230,6 +237,7 @@ class VrrpLowerUntold(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_lower_untold"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It only limits the log."
     CURE: ClassVar = (
         "Look for a machine that sends forged adverts, and protect the instance with auth_hmac."
     )
@@ -245,6 +253,7 @@ class VrrpOwnAddressReceived(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_own_address_heard"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.OWN_ADVERTS_ARRIVE,)
     CURE: ClassVar = (
         "Find the machine with the same address, or the network loop that returns adverts."
     )
@@ -260,6 +269,7 @@ class VrrpOwnerConflict(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_owner_conflict"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.FILE_MISTAKE, Kind.TWO_MASTERS)
     CURE: ClassVar = (
         "Give one of the two routers a priority below 255: only one can own the addresses."
     )
@@ -293,6 +303,7 @@ class VrrpWaitExpired(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_wait_expired"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The wait is over, and the take-over follows."
     CURE: ClassVar = "Run `lvskeeper status sync` and `lvskeeper status --cluster`: both say why."
     instance: Annotated[str, "name of the instance"]
     lacking: Annotated[str, "`connections`, `orders` or both"]
@@ -305,6 +316,8 @@ class VrrpAdvertRejected(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_advert_rejected"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.ADVERTS_REJECTED, Kind.FEATURE_FAILS)
+    MOMENTARY: ClassVar = "A single damaged packet does no harm."
     CURE: ClassVar = (
         "Configure the same version, interval, authentication, peers and addresses on both "
         "routers. If the sender belongs to another cluster, use another VRID."
@@ -325,6 +338,8 @@ class VrrpAdvertNoted(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_advert_noted"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.ADDRESSES_DIFFER,)
+    MOMENTARY: ClassVar = "Other differences are advice: the election works."
     CURE: ClassVar = "Configure the same addresses and interval for this instance on both routers."
     instance: Annotated[str, "name of the instance"]
     kind: Annotated[str, "the setting that differs"]
@@ -349,6 +364,8 @@ class VrrpSendFailed(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_send_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.ADVERTS_BLOCKED, Kind.INSTANCE_FAULT, Kind.INSTANCE_IMPAIRED)
+    MOMENTARY: ClassVar = "A single lost advert does no harm."
     CURE: ClassVar = "Follow the instruction in `hint`."
     instance: Annotated[str, "name of the instance"]
     reason: Annotated[str, "error of the kernel"]
@@ -361,6 +378,7 @@ class VrrpSocketFailed(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_socket_failed"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.INSTANCE_FAULT,)
     CURE: ClassVar = "Follow the instruction in `hint`."
     interface: Annotated[str, "the interface"]
     reason: Annotated[str, "error of the kernel"]
@@ -385,6 +403,9 @@ class VrrpAnnounceFailed(Event, frozen=True):
 
     NAME: ClassVar = "vrrp_announce_failed"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = (
+        "It concerns one announcement; the neighbours also ask for the address by themselves."
+    )
     CURE: ClassVar = "Check the interface: until it works, clients may send to the old master."
     instance: Annotated[str, "name of the instance"]
     interface: Annotated[str, "the interface"]
@@ -422,6 +443,14 @@ class TrackProblem(Event, frozen=True):
 
     NAME: ClassVar = "track_troubled"
     LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (
+        Kind.INSTANCE_FAULT,
+        Kind.INSTANCE_IMPAIRED,
+        Kind.UNHEALTHY_MASTER,
+        Kind.TRACKER_FAILS,
+        Kind.CHECK_CANNOT_RUN,
+    )
+    MOMENTARY: ClassVar = "One slow run, or polling in place of watching, is no failure."
     CURE: ClassVar = "Correct what `detail` names, for example a slow script or an unreadable file."
     track: Annotated[str, "kind and name of the tracked item"]
     detail: Annotated[str, "the problem"]
@@ -433,6 +462,7 @@ class RouterResumed(Event, frozen=True):
 
     NAME: ClassVar = "router_resumed"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "The election that follows settles it."
     CURE: ClassVar = "Do not suspend a director, and avoid live migration and snapshots of it."
     away: Annotated[str, "how long the machine was suspended"]
 
@@ -446,6 +476,7 @@ class DirectorSilent(Event, frozen=True):
 
     NAME: ClassVar = "director_silent"
     LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.PROCESS_SILENT, Kind.INSTANCE_IMPAIRED)
     CURE: ClassVar = "Look for a traceback or high load; `vrrp_director_timeout` sets the limit."
     silent: Annotated[str, "time since its last message"]
 
@@ -465,6 +496,7 @@ class SchedulingFailed(Event, frozen=True):
 
     NAME: ClassVar = "scheduling_failed"
     LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "It is advice, and no client fails for it; `status` has a note."
     CURE: ClassVar = "Run lvskeeper as root, or with CAP_SYS_NICE and CAP_IPC_LOCK."
     what: Annotated[str, "the requested setting"]
     reason: Annotated[str, "error of the kernel"]

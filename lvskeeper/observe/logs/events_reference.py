@@ -14,6 +14,9 @@ Each line of the log is one event. It has a timestamp, the level, the name, the 
 it (`role`), and the fields below. Names and fields are stable. `lvskeeper run --log-format` selects
 the format, for example `console`, `json` or `keyvalue`.
 
+Each warning and error names the [kind of problem](../troubleshooting.md#each-kind-of-problem) that
+`lvskeeper status` lists while its cause lasts, or says why it leaves none.
+
 This page is generated from `lvskeeper/observe/events/`.
 """
 
@@ -30,6 +33,11 @@ def _section(kind: type[Event]) -> str:
     lines = [f"## {kind.NAME}", "", f"*{LEVEL_NAMES[kind.LEVEL]}* · {meaning}", ""]
     if kind.CURE:
         lines += [f"**What to do:** {kind.CURE}", ""]
+    if kind.PROBLEMS:
+        labels = " or ".join(f"`{problem.label}`" for problem in kind.PROBLEMS)
+        lines += [f"**Problem while it lasts:** {labels}. {kind.MOMENTARY}".rstrip(), ""]
+    elif kind.MOMENTARY:
+        lines += [f"**No lasting problem:** {kind.MOMENTARY}", ""]
     hints = get_type_hints(kind, include_extras=True)
     lines += ["| field | meaning |", "| --- | --- |"]
     for name in kind.__struct_fields__:

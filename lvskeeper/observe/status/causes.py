@@ -6,6 +6,7 @@ from typing import Final
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.observe.status.text_table import count, in_words
 from lvskeeper.observe.views.director import ServerView, VirtualView
+from lvskeeper.sysctl_command import of_device, sysctl_command
 
 _NEEDS_GATEWAY: Final = (
     ". With NAT, a server's route to its clients must lead through this director; "
@@ -13,10 +14,30 @@ _NEEDS_GATEWAY: Final = (
 )
 
 
+def remedy(virtual: VirtualView) -> str:
+    """Return the next step if this director is known to drop the replies of *virtual*."""
+    loose = {of_device(device, "rp_filter"): 2 for device in _strict_devices(virtual)}
+    if not loose:
+        return ""
+    return f"Route the real servers where their replies arrive, or run `{sysctl_command(loose)}`."
+
+
+def _strict_devices(virtual: VirtualView) -> list[str]:
+    silent = (server for server in virtual.servers if server.silent and not server.is_taken_out)
+    return sorted({server.filtered_on for server in silent} - {""})
+
+
 def causes(virtual: VirtualView) -> Iterator[str]:
     """Yield a sentence for each cause."""
     yield from (f"the kernel refuses: {text}" for text in virtual.refused)
     silent = [server for server in virtual.servers if server.silent and not server.is_taken_out]
+    for device in _strict_devices(virtual):
+        names = in_words([server.name for server in silent if server.filtered_on == device])
+        yield (
+            f"clients of {names} wait: strict rp_filter of this director drops the server's "
+            f"packets on {device}, because the route to it leads through another interface"
+        )
+    silent = [server for server in silent if not server.filtered_on]
     for reason in dict.fromkeys(server.silent for server in silent):
         names = in_words([server.name for server in silent if server.silent == reason])
         has_nat = any(server.forward == "NAT" for server in silent)
@@ -46,7 +67,7 @@ def _unchecked(virtual: VirtualView) -> Iterator[str]:
     reasons: dict[str, int] = {}
     for server in virtual.servers:
         for check in server.checks:
-            if check.phase == Phase.INTERNAL.value:
+            if check.phase == Phase.INTERNAL.value and check.up:  # else its server has the problem
                 reason = check.reason
                 reasons[reason] = reasons.get(reason, 0) + 1
     for reason, number in reasons.items():

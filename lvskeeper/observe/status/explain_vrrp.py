@@ -8,6 +8,7 @@ from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.handover_text import order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
+from lvskeeper.observe.status.masterless import unheard_for
 from lvskeeper.observe.status.text_resources import resource_reasons
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
@@ -79,7 +80,7 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
         *_in_kernel(instance),
         *([Reason(instance.moving)] if instance.moving else []),
         *(Reason(f"{track.name}: {track.decision}") for track in instance.tracks if track.decision),
-        *_failed_scripts(instance),
+        *_last_runs(instance, delay),
         *resource_reasons(instance, delay),
         *map(Reason, (*instance.order_notes, *instance.link_notes)),
         *(
@@ -92,13 +93,19 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
     return Explanation(Reason(f"{how}.", because), tuple(changes))
 
 
-def _failed_scripts(instance: InstanceView) -> Iterable[Reason]:
-    """Yield the exit status and the output of each script whose last run has failed."""
+def _last_runs(instance: InstanceView, delay: float) -> Iterable[Reason]:
+    """Yield the result and the output of the last run of each script and check."""
     for track in instance.tracks:
-        if track.failure:
-            lines = (Reason(CONTROL.sub(" ", line)) for line in track.output.splitlines())
+        if result := track.failure or track.result:
             what = "count" if track.name.startswith("process ") else "last run"
-            yield Reason(f"the {what} of {track.name}: {track.failure}", tuple(lines))
+            yield Reason(f"the {what} of {track.name}: {result}", _lines(track.output))
+    for run in instance.notify_runs:
+        text = f"the last run of {run.name}, {format_age(run.age + delay)} ago: {run.result}"
+        yield Reason(text, _lines(run.output))
+
+
+def _lines(output: str) -> tuple[Reason, ...]:
+    return tuple(Reason(CONTROL.sub(" ", line)) for line in output.splitlines())
 
 
 def _in_kernel(instance: InstanceView) -> Iterable[Reason]:
@@ -233,6 +240,8 @@ def _backup_changes(instance: InstanceView, delay: float) -> Iterable[str]:
     yield from _cures(instance)
     if instance.restrained:
         yield "if that reason ends, or the master fails, it takes over"
+    elif instance.moving and unheard_for(instance) is not None:
+        yield "the other director gets the same file, or no longer has these addresses"
     elif instance.due is not None:
         left = format_age(max(0.0, instance.due - delay))
         if instance.master:

@@ -8,14 +8,19 @@ from typing import Final, final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from lvskeeper.core.health.spec import Phase as ProbePhase
 from lvskeeper.core.resources.resource import Phase
+from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.states import FaultKind
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.observe.events.health import ChecksLate
+from lvskeeper.observe.events.vrrp import VrrpOwnerConflict
 from lvskeeper.observe.problem_kinds import ELSEWHERE, Cost
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
-from lvskeeper.observe.status.causes import causes
+from lvskeeper.observe.status.causes import causes, remedy
 from lvskeeper.observe.status.check_advice import check_advice
 from lvskeeper.observe.status.kernel_state import Misplaced, misplaced_addresses
+from lvskeeper.observe.status.masterless import nobody_for, unheard_for
 from lvskeeper.observe.status.override_text import in_words as override_in_words
 from lvskeeper.observe.status.peers import peer_roles
 from lvskeeper.observe.status.state_age import virtual_age
@@ -122,12 +127,17 @@ def _problems(snapshot: Snapshot) -> Iterator[ProblemEntry]:
     for instance in instances:
         yield from _of_resources(instance)
         yield from _of_instance(instance, vips)
+        yield from _of_election(instance, snapshot)
         if instance.lacks:
             text = (
                 f"instance {instance.name} lacks {in_words(instance.lacks)}, which its master has"
             )
             yield ProblemEntry(Kind.ADDRESSES_DIFFER, instance.name, text)
-    yield from (_of_refusal(refusal, snapshot) for refusal in snapshot.refusals)
+    yield from (
+        _of_refusal(refusal, snapshot)
+        for refusal in snapshot.refusals
+        if not _is_counted(refusal, snapshot.director)
+    )
     if snapshot.director:
         yield from _of_services(snapshot.director, snapshot)
         yield from _of_servers(_checked(snapshot.director))
@@ -201,6 +211,50 @@ def _of_addresses(found: Misplaced) -> ProblemEntry:
     return ProblemEntry(kind, found.names[0], found.text, affects=found.names)
 
 
+def _of_election(instance: InstanceView, snapshot: Snapshot) -> Iterator[ProblemEntry]:
+    name, who = instance.name, f"instance {instance.name}"
+    if (lasted := nobody_for(instance, snapshot.cluster)) is not None:
+        yield ProblemEntry(Kind.NO_MASTER, name, f"no director is master of {who}", "", lasted)
+    elif (lasted := unheard_for(instance)) is not None and not instance.lacks_adverts:
+        text = f"{who} is BACKUP, but hears no master with virtual_router_id {instance.vrid}"
+        yield ProblemEntry(Kind.MASTER_UNHEARD, name, text, instance.moving, lasted)
+    if instance.held and any(peer.address == instance.source for peer in instance.advertising):
+        text = f"{who} receives adverts from its own address {instance.source}"
+        yield ProblemEntry(Kind.OWN_ADVERTS_ARRIVE, name, text)
+    if instance.fast is False:
+        text = f"BFD does not watch the master of {who}"
+        yield ProblemEntry(Kind.FAST_FAILOVER_OFF, name, text)
+    if (instance.base, instance.priority) == (OWNER, OWNER - 1) and not instance.terms:
+        text = f"another router has priority {OWNER} in {who} too"
+        yield ProblemEntry(Kind.FILE_MISTAKE, name, text, remedy=VrrpOwnerConflict.CURE)
+
+
+def _is_only_unchecked(instance: InstanceView) -> bool:
+    """Return whether all faults of *instance* come from checks that cannot run."""
+    failed = [track for track in instance.tracks if track.is_check and track.well is False]
+    return (
+        {*instance.fault_kinds.values()} == {FaultKind.CHECK.name}
+        and bool(failed)
+        and all(track.cannot_run for track in failed)
+    )
+
+
+def _of_unchecked(problem: ProblemEntry, snapshot: Snapshot) -> ProblemEntry:
+    """Add to the *problem* of a check that cannot run what it does to the instances."""
+    name = str(TrackId(TrackKind.CHECK, problem.subject))
+    names, results = [], []
+    for instance in snapshot.router.instances if snapshot.router else ():
+        for track in (track for track in instance.tracks if track.name == name):
+            names.append(instance.name)
+            if name in instance.lowered_by:
+                results.append(f"{instance.name} has priority {instance.priority}")
+            elif track.well is False and _is_only_unchecked(instance):
+                state = "in FAULT" if instance.faults else "impaired"
+                results.append(f"{instance.name} is {state}")
+    text = f"{problem.text}; so instance {in_words(results)}" if results else problem.text
+    return replace(problem, text=text, affects=tuple(names))
+
+
 def _of_instance(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]:
     name, who = instance.name, f"instance {instance.name}"
     if instance.contention:
@@ -211,15 +265,22 @@ def _of_instance(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntr
     elif instance.claims:
         text = f"another machine answers for an address of {who}, and no advert of it arrives"
         yield ProblemEntry(Kind.ADDRESS_CLAIMED, name, text, in_words(instance.claims))
+    if not _is_only_unchecked(instance):  # the problem of the check says what follows from it
+        yield from _of_faults(instance, vips)
+    yield from _of_weights(instance, vips)
+
+
+def _of_faults(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]:
+    name, who = instance.name, f"instance {instance.name}"
     runs = [
         f"{track.name}: {_last_run(track)}"
         for track in instance.tracks
         if track.failure and not track.weight
     ]
-    steps = {track.name: check_advice(track.diagnosis, vips=vips) for track in instance.tracks}
-    advice = next(
-        filter(None, (steps[track.name] for track in instance.tracks if not track.weight)), ""
+    steps = (
+        check_advice(track.diagnosis, vips=vips) for track in instance.tracks if not track.weight
     )
+    advice = next(filter(None, steps), "")
     impairments = "; ".join([*instance.impairments, *runs]) if instance.impairments else ""
     if instance.faults:
         text = f"{who} is in FAULT"
@@ -241,18 +302,23 @@ def _of_instance(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntr
     elif instance.restrained and not instance.handover:
         text = f"{who} does not take over"
         yield ProblemEntry(Kind.TAKEOVER_HELD, name, text, instance.restrained)
+
+
+def _of_weights(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]:
+    name, who = instance.name, f"instance {instance.name}"
     for track in instance.tracks:
-        # The number in a file is a choice of the operator, and a service has problems of its own.
-        if track.name in instance.lowered_by and not (track.value or track.decision):
+        # The number in a file is a choice of the operator. A service has problems of its own, and
+        # so has a check that cannot run.
+        is_elsewhere = track.value or track.decision or track.cannot_run
+        if track.name in instance.lowered_by and not is_elsewhere:
+            advice = check_advice(track.diagnosis, vips=vips)
             text = f"{track.name} fails, and {who} is {instance.state} with priority"
             yield ProblemEntry(
                 Kind.TRACKER_FAILS,
                 name,
                 f"{text} {instance.priority}",
                 _last_run(track),
-                remedy=_why_it_stays(instance, steps[track.name])
-                if instance.held
-                else steps[track.name],
+                remedy=_why_it_stays(instance, advice) if instance.held else advice,
             )
 
 
@@ -314,18 +380,28 @@ def _of_refusal(refusal: ProblemView, snapshot: Snapshot) -> ProblemEntry:
             virtual.name
             for virtual in snapshot.director.virtual_servers
             if refusal.part in {"", virtual.pool, *virtual.addresses}
-            or (
-                kind is Kind.LIPS_REFUSED
-                and any(server.name == refusal.part for server in virtual.servers)
-            )
+            or refusal.part in virtual.services
+            or any(server.name == refusal.part for server in virtual.servers)
         )
     elif snapshot.router and not refusal.part:
         affects += (instance.name for instance in snapshot.router.instances if instance.fault_kinds)
     text = f"{refusal.heading} {refusal.text}"
     subject = refusal.part or refusal.keyword
-    return ProblemEntry(
+    problem = ProblemEntry(
         kind, subject, text, remedy=refusal.hint, affects=tuple(affects), detail=refusal.text
     )
+    return _of_unchecked(problem, snapshot) if kind is Kind.CHECK_CANNOT_RUN else problem
+
+
+def _is_counted(refusal: ProblemView, director: IpvsProcessView | None) -> bool:
+    """Return whether *refusal* is a full conntrack table, which *director* has with its numbers."""
+    is_conntrack = refusal.known_kind is Kind.TABLE_FULL and refusal.part == "conntrack"
+    return is_conntrack and director is not None and _is_conntrack_full(director)
+
+
+def _is_conntrack_full(director: IpvsProcessView) -> bool:
+    entries, limit = director.conntrack_entries, director.conntrack_limit
+    return bool(entries and limit and entries > NEARLY_FULL * limit)
 
 
 def _holders(virtual: VirtualView, snapshot: Snapshot) -> list[InstanceView]:
@@ -399,7 +475,9 @@ def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[Prob
                 f"no client of {name} gets a reply",
                 not _gets_clients(virtual, snapshot),
             )
-            yield ProblemEntry(Kind.SERVICE_SILENT, name, text, is_idle=is_idle)
+            yield ProblemEntry(
+                Kind.SERVICE_SILENT, name, text, remedy=remedy(virtual), is_idle=is_idle
+            )
         if virtual.flooded and (cookies := virtual.cookies):
             cause = f"more than {cookies.above} SYNs arrive a second, so all clients get cookies"
             text = f"{name} is in a SYN flood"
@@ -474,7 +552,8 @@ def _why(server: ServerView) -> str:
     if server.refused:
         return f"the kernel refuses: {server.refused}"
     return "; ".join(
-        f"{check.name} fails: {check.cause or check.reason or 'no result'}"
+        f"{check.name} {'cannot run' if check.phase == ProbePhase.INTERNAL.value else 'fails'}: "
+        f"{check.cause or check.reason or 'no result'}"
         for check in server.failing
     )
 
@@ -496,8 +575,8 @@ def _of_ipvs_process(director: IpvsProcessView) -> Iterator[ProblemEntry]:
                     if virtual.pool == pool.name
                 ),
             )
-    entries, limit = director.conntrack_entries, director.conntrack_limit
-    if entries and limit and entries > NEARLY_FULL * limit:
+    if _is_conntrack_full(director):
+        entries, limit = director.conntrack_entries, director.conntrack_limit
         yield ProblemEntry(
             Kind.CONNTRACK_FULL, "", f"the conntrack table has {entries} of {limit} entries"
         )

@@ -32,7 +32,7 @@ from lvskeeper.observe.views.director import (
     VirtualView,
 )
 from lvskeeper.observe.views.role_title import role_label
-from lvskeeper.observe.views.router import InstanceView, RouterView
+from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
 MAX_DENIED: Final = 20
@@ -404,7 +404,22 @@ def check_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sect
         for server in virtual.servers
         for check in server.checks
     ]
+    instances = snapshot.router.instances if snapshot.router else ()
+    tracks = {track.name: track for found in instances for track in found.tracks if track.is_check}
+    delay = _age(snapshot.router, now) or 0.0
+    rows = [*rows, *(_vrrp_check_row(track, delay, wide=wide) for track in tracks.values())]
     return Section("Checks", head, rows, age)
+
+
+def _vrrp_check_row(track: TrackView, delay: float, *, wide: bool) -> list[str]:
+    state = "unknown" if track.well is None else "up" if track.well else "DOWN"
+    if track.cannot_run and track.well is not None:
+        state = f"unknown (counts as {state.lower()})"
+    probed = "not yet" if track.age is None else f"{format_age(track.age + delay)} ago"
+    row = [f"vrrp_{track.name}", "", state, "", probed, "", ""]
+    if wide:
+        row += ["", ""]
+    return [*row, track.failure or track.result]
 
 
 def _check_row(
@@ -485,7 +500,8 @@ def state_sync_section(snapshot: Snapshot, now: float, *, wide: bool = False) ->
             sync.own, sync.from_peer, sync.behind, sync.refused, sync.errors,
             _connections_past_director(snapshot),
         )  # fmt: skip
-        row = [_whether(sync.keeps), _whether(sync.peer, "up", "silent"), *map(str, numbers)]
+        peer = _whether(sync.peer, "up", "silent") if sync.needs_conntrackd or sync.peer else "-"
+        row = [_whether(sync.keeps), peer, *map(str, numbers)]
         if sync.copy_after:
             row.append(f"{sync.too_young} below {sync.copy_after:g} s")
         if wide:

@@ -25,8 +25,13 @@ _KEYWORDS: Final = {
     ProblemKind.LIPS_REFUSED: LIPS,
     ProblemKind.ADVERTS_REJECTED: "rejected adverts",
     ProblemKind.ADVERTS_BLOCKED: "blocked adverts",
+    ProblemKind.CHECK_CANNOT_RUN: "vrrp_check",
+    ProblemKind.FIFO_FAILS: "notify FIFO",
+    ProblemKind.PROXY_MISMATCH: "PROXY header",
+    ProblemKind.CERTIFICATE_EXPIRES: "expiry_warning",
+    ProblemKind.TABLE_FULL: "full table",
 }
-"""The :attr:`ProblemView.keyword` of some kinds, by which older versions know them."""
+"""The :attr:`ProblemView.keyword` of some kinds: their heading, and all that older versions see."""
 
 
 @final
@@ -264,6 +269,8 @@ class ServerView(Struct, frozen=True, gc=False):
     """Seconds since it refused a client and so started a probe; ``None`` if it never did."""
     redispatch: RedispatchView | None = None
     """``None`` without that keyword."""
+    filtered_on: str = ""
+    """While it is silent, the interface on which strict ``rp_filter`` drops its packets."""
 
     @property
     def suspect(self) -> bool:
@@ -446,6 +453,8 @@ class StateSyncView(Struct, frozen=True):
     """Seconds that a TCP connection must last before it is copied."""
     too_young: int = 0
     """Open connections that are not copied yet; a crash would cut them."""
+    needs_conntrackd: bool = True
+    """Whether any service needs conntrackd; DR and TUN do not."""
 
 
 @final

@@ -16,7 +16,7 @@ SHOWN: Final = {
     "Snapshot": "daemon director router problems mismatches bfd cluster web_problem web_refused "
     "peers_blocked",
     "DaemonView": "taken time version pid age file generation applied_age unconfirmed last_reload "
-    "roles dry_run host reload_result reload_age snmp_problem mistakes state_problem",
+    "roles dry_run host reload_result reload_age snmp_problem mistakes state_problem refusals",
     "RoleView": "name pid age beat_age needed deaths",
     "IpvsProcessView": "taken dialect virtual_servers pools conntrack_entries conntrack_limit "
     "syn_cookies toa proxy_headers fast_path repairs reset_clients refusal_checks probes "
@@ -25,7 +25,8 @@ SHOWN: Final = {
     "sorry sorry_serves pool syn_proxy servers refused override suspends devices sticks announce "
     "silent backups_serve cookies blocked",
     "ServerView": "name up serving weight configured effective forward for_seconds checks "
-    "override traffic upper refused silent starting backup reset_after refused_client redispatch",
+    "override traffic upper refused silent starting backup reset_after refused_client redispatch "
+    "filtered_on",
     "CheckView": "name state up for_seconds ok detail age took due failed attempts every cause "
     "remedy said phase reason diagnosis",
     "Diagnosis": "cause refusal",
@@ -39,14 +40,14 @@ SHOWN: Final = {
     "PoolView": "name connections place used capacity share state",
     "ProbesView": "kind good bad broken seconds lengths silent",
     "StateSyncView": "link age running peer active keeps doubts own from_peer behind sent "
-    "received lost refused errors overruns ipvs copy_after too_young",
+    "received lost refused errors overruns ipvs copy_after too_young needs_conntrackd",
     "HandoverView": "age by reason",
     "BlockingRule": "program chain rule effect services command adverts_of",
     "ProblemView": "text hint part of_file keyword kind",
     "AccessView": "refused denials",
     "RefusedView": "virtual_server rules packets busiest last_age wave_age",
     "DenialView": "network age seconds_left by reason",
-    "RouterView": "taken instances groups director_silent refusals links",
+    "RouterView": "taken instances groups director_silent refusals links refused_tuning",
     "InstanceView": "name key interface family vrid version state for_seconds cause before source "
     "priority base terms interval master_down preempt preempt_left due faults pending master "
     "master_priority master_age contention contention_for group waits addresses held announced "
@@ -55,7 +56,7 @@ SHOWN: Final = {
     "order_notes lowered_by fault_kinds claims resources changed_rules configured_source lacks",
     "ResourceView": "name state for_seconds failures failure waits_for_peer gave_way diagnosis",
     "TermView": "name value",
-    "TrackView": "name well weight reverse value decision failure impairs diagnosis",
+    "TrackView": "name well weight reverse value decision failure impairs diagnosis cannot_run",
     "PeerView": "address priority adverts age",
     "CountersView": "sent received zero_sent zero_received became_master released_master late "
     "lost rejected",

@@ -5,6 +5,7 @@ from typing import final
 from msgspec import Struct
 
 from lvskeeper.core.health.causes import Diagnosis
+from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.observe.views.director import HandoverView, ProblemView
 
 
@@ -44,11 +45,35 @@ class TrackView(Struct, frozen=True):
     failure: str = ""
     """How it has failed, such as ``exit status 1``; empty if it has not."""
     output: str = ""
-    """The end of the output of that run."""
+    """The end of the output of a script's last run, also after a success."""
     impairs: bool = False
     """Whether its failure impairs the instance, instead of putting it into FAULT."""
     diagnosis: Diagnosis | None = None
     """What is known about the failure of a ``vrrp_check``."""
+    result: str = ""
+    """How the last run of a script or a check has ended; empty before the first one."""
+    age: float | None = None
+    """Seconds since then."""
+    cannot_run: bool = False
+    """Whether it is a ``vrrp_check`` whose last run says nothing about the service."""
+
+    @property
+    def is_check(self) -> bool:
+        """Whether it is a ``vrrp_check``."""
+        return self.name.startswith(f"{TrackKind.CHECK.value} ")
+
+
+@final
+class NotifyRunView(Struct, frozen=True):
+    """The last run of a notify script."""
+
+    name: str
+    """Its keyword, with the sync group if it belongs to one."""
+    result: str
+    age: float
+    """Seconds since it ended."""
+    output: str
+    """The end of its output."""
 
 
 @final
@@ -193,6 +218,7 @@ class InstanceView(Struct, frozen=True):
     """``unicast_src_ip`` or ``mcast_src_ip``."""
     lacks: tuple[str, ...] = ()
     """Addresses that its master advertises, and that this director's file does not have."""
+    notify_runs: tuple[NotifyRunView, ...] = ()
 
     @property
     def advertising(self) -> list[PeerView]:
@@ -234,6 +260,8 @@ class RouterView(Struct, frozen=True):
     refusals: tuple[ProblemView, ...] = ()
     """The router's changes that the kernel refuses, and what is silent."""
     links: tuple[LinkView, ...] = ()
+    refused_tuning: tuple[str, ...] = ()
+    """The settings for the process that the kernel has refused, such as its priority."""
 
 
 @final

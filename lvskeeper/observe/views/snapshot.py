@@ -81,6 +81,8 @@ class DaemonView(msgspec.Struct, frozen=True):
     """Why the state directory cannot be written."""
     mail_failure: str = ""
     """Why the last mail alert could not be sent."""
+    refusals: tuple[ProblemView, ...] = ()
+    """The problems that the supervisor and its helper processes have found."""
 
 
 @final
@@ -252,9 +254,10 @@ class Snapshot(msgspec.Struct, frozen=True):
 
     @property
     def refusals(self) -> tuple[ProblemView, ...]:
-        """What the IPVS process and the router failed to set up, except in the IPVS table."""
+        """The problems that the processes have found, except in the IPVS table."""
         director = self.director.refusals if self.director else ()
-        return director + (self.router.refusals if self.router else ())
+        others = tuple(found for found in self.daemon.refusals if found not in director)
+        return director + (self.router.refusals if self.router else ()) + others
 
     def with_cluster(self, cluster: ClusterSummary | None) -> "Snapshot":
         """Return it with *cluster*, which may know of a second master that sends no adverts."""

@@ -7,6 +7,10 @@ from support.kernel.toa import without_ipvs
 from support.traffic import failing_servers
 from support.traffic.http_servers import certificates
 from support.vrrp.daemon_site import instance, site
+from support.waiting import wait_until
+
+from lvskeeper.cli.client import Client
+from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = pytest.mark.root
 
@@ -38,6 +42,10 @@ virtual_server 198.51.100.1 443 {
 """
 
 
+def snapshot(daemon):
+    return Client(daemon.run_dir).snapshot()
+
+
 def test_both_processes_report_half_a_renewal_and_use_the_whole(tmp_path):
     (other := tmp_path / "other").mkdir()
     for folder in (tmp_path, other):
@@ -55,7 +63,18 @@ def test_both_processes_report_half_a_renewal_and_use_the_whole(tmp_path):
         for role in ("director", "supervisor"):
             daemon.wait_for("tls_files_unusable", role=role, reason=reason)
         assert not daemon.events("real_server_down", "probe_broken", since=mark)
+        now = snapshot(daemon)
+        assert now.daemon.refusals
+        assert now.daemon.refusals[0] in now.director.refusals
+        assert sum(reason in problem.text for problem in list_problems(now)) == 1
         mark = daemon.events("tls_files_unusable")[-1].seen
         shutil.copy(other / "ca.pem", ca)
         for name in ("real_server_down", "track_changed"):
             assert "not accepted" in str(daemon.wait_for(name, since=mark).fields)
+        wait_until(lambda: not any(found.of_file for found in snapshot(daemon).refusals))
+        ca.write_text("")
+        daemon.reload()  # now the check has no old files to keep
+        unrun = "so instance one has priority"
+        wait_until(lambda: any(unrun in found.text for found in list_problems(snapshot(daemon))))
+        (problem,) = (found for found in list_problems(snapshot(daemon)) if "web" in found.text)
+        assert problem.kind.label == "check_cannot_run"

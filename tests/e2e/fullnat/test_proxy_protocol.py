@@ -39,6 +39,7 @@ from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, real_server
+from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.probes.proxy_mismatch import UNEXPECTED, Mismatch, refuses_header
 from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import parse_address
@@ -305,6 +306,11 @@ def test_a_client_learns_at_once_that_it_is_refused(site: Site, vip: str) -> Non
         connect_in(site.lab.client, vip, CLOSED, 5)
 
 
+def mismatches(site: Site) -> list[str]:
+    problems = list_problems(Client(site.daemon.run_dir).snapshot())
+    return [found.subject for found in problems if found.kind.label == "proxy_mismatch"]
+
+
 def test_servers_that_disagree_are_named_and_plain_nat_needs_nothing_else(site: Site) -> None:
     wrong = (
         Service(rs.PLAIN, "lb_kind NAT\n" + HEADER),
@@ -326,7 +332,9 @@ def test_servers_that_disagree_are_named_and_plain_nat_needs_nothing_else(site: 
             event = site.daemon.wait_for("proxy_protocol_mismatch", since=since, real_server=server)
             assert words in event.fields["reason"]
             assert finding.text == f"{server}: {event.fields['reason']}"
+        assert len(mismatches(site)) == len(found)
         site.configure(wrong[1].text(VIPS[0]))
+        assert [f"{real_server(1)[0]}:{rs.NGINX}"] == mismatches(site)
         assert (
             "lvskeeper_proxy"
             not in site.lab.director.run(["tc", "filter", "show", "dev", "back", "egress"]).stdout

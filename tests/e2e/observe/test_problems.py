@@ -1,6 +1,7 @@
 """Problems as real daemons find them, and the alerts of a real Prometheus."""
 
 import json
+import re
 import shutil
 import subprocess
 
@@ -75,7 +76,34 @@ def a_master_whose_adverts_a_firewall_drops(folder):
         wait_until(lambda: not (kinds(first) or kinds(second)), pause=0.5)
 
 
+def scripts_that_complain_and_end_with_0(folder):
+    lines = 'notify_master "/bin/echo no settings"\ntrack_script {\nchk\n}'
+    shape = Shape(interval=0.2, joined=False, lines=lines)
+    with two_networks(folder, shape, interval=1) as (_, first, _):
+        add(first, script("/bin/echo no answer", "0"))
+        first.daemon.start()
+        wait_until(lambda: "no settings" in first.command("explain", "front").stdout, pause=0.5)
+        explained = first.command("explain", "front").stdout
+        assert re.search(r"script chk: exit status 0\n.*no answer", explained)
+        assert re.search(r"notify_master, .* ago: exit status 0\n.*no settings", explained)
+        assert "output" not in first.wait_for("script_done").fields
+        assert not kinds(first)
+
+
+def joined_directors_that_are_all_in_fault(folder):
+    shape = Shape(interval=0.2, lines="track_script {\nchk\n}")
+    with two_networks(folder, shape, interval=1) as (_, *both):
+        for director in both:
+            add(director, script(f"/bin/test -e {folder}/well", "0"))
+            director.daemon.start()
+        wait_until(lambda: all(ProblemKind.NO_MASTER in kinds(one) for one in both), pause=0.5)
+        assert "Not all clients are served" in both[0].command("status").stdout
+        (folder / "well").touch()
+        wait_until(lambda: not any(ProblemKind.NO_MASTER in kinds(one) for one in both), pause=0.5)
+
+
 ends, test_story = side_by_side([
+    scripts_that_complain_and_end_with_0, joined_directors_that_are_all_in_fault,
     a_failed_notify_script, a_script_that_must_not_succeed, a_master_whose_adverts_a_firewall_drops,
 ])  # fmt: skip
 

@@ -1,6 +1,7 @@
 """The VIP follows a `vrrp_check`: the manual's files with HAProxy, Unbound and nginx."""
 
 import contextlib
+import re
 import resource
 import time
 
@@ -80,6 +81,7 @@ def test_each_view_has_the_reason_and_a_reload_keeps_the_state(site):
     for words in ("status", "explain instance web", "events", f"doctor --listen 0 -f {file}"):
         assert "HTTP_GET 127.0.0.1:80: status 503" in one.command(*words.split()), words
     assert "check haproxy" in one.command("metrics")
+    assert re.search("vrrp_check haproxy .* DOWN .* status 503", one.command("status", "checks"))
     one.program.start()
     file.write_text(file.read_text().replace("interval 1", "interval 0.5"))
     one.daemon.wait_for("reload_applied", since=one.daemon.reload())

@@ -14,7 +14,7 @@ from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.views import director as ipvs
 from lvskeeper.observe.views.nodes import ClusterSummary, DifferenceView, NodeInstance, NodeSummary
-from lvskeeper.observe.views.router import BfdSessionView, BfdView, LinkView, ResourceView
+from lvskeeper.observe.views.router import BfdSessionView, BfdView, LinkView, PeerView, ResourceView
 from lvskeeper.observe.views.snapshot import Problem, RoleView
 
 SERVERS = "198.51.100.1:8080", "198.51.100.2:8080"
@@ -170,7 +170,20 @@ def cases():
         Kind.ADDRESSES_DIFFER: with_instance(backup, lacks=("192.0.2.102",)),
         Kind.PEER_UNFIT: with_peer(master, "FAULT", faults=("script failed (chk)",)),
         Kind.FILE_MISTAKE: with_daemon(master, mistakes=refusal(Kind.FILE_MISTAKE, part="LK0443")),
+        Kind.OWN_ADVERTS_ARRIVE: with_instance(
+            master, peers=(PeerView(master.router.instances[0].source, 150, 9, 0.1),)
+        ),
+        Kind.NO_MASTER: with_peer(after(link_fails), "FAULT", faults=("script failed (chk)",)),
+        Kind.MASTER_UNHEARD: with_instance(backup, master="", peers=(), for_seconds=60.0),
+        Kind.FAST_FAILOVER_OFF: with_instance(backup, fast=False),
+        Kind.CHECK_CANNOT_RUN: with_router(master, refusals=refusal(Kind.CHECK_CANNOT_RUN)),
+        Kind.FIFO_FAILS: with_router(master, refusals=refusal(Kind.FIFO_FAILS)),
+        Kind.PROXY_MISMATCH: with_director(master, refusals=refusal(Kind.PROXY_MISMATCH)),
+        Kind.CERTIFICATE_EXPIRES: with_director(master, refusals=refusal(Kind.CERTIFICATE_EXPIRES)),
+        Kind.TABLE_FULL: with_daemon(master, refusals=refusal(Kind.TABLE_FULL)),
         Kind.UNHEALTHY_MASTER: after(script_fails, text=IMPAIRING),
+        Kind.VIP_NOT_SERVED: with_router(master, refusals=refusal(Kind.VIP_NOT_SERVED, part="one")),
+        Kind.VIP_PORT_GONE: with_router(master, refusals=refusal(Kind.VIP_PORT_GONE, part="one")),
         Kind.INSTANCE_FAULT: after(link_fails),
         Kind.INSTANCE_IMPAIRED: after(follows, script_fails, text=IMPAIRING),
         Kind.TRACKER_FAILS: with_instance(lowered, tracks=(replace(track, failure="status 1"),)),

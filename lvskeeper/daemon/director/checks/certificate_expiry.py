@@ -1,7 +1,9 @@
 """Reports that certificates of real servers are about to expire (``expiry_warning``)."""
 
 import time
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterator, Mapping
+from math import inf
 from typing import Final, TypeAlias, final
 
 from lvskeeper.core.health.checker import Checker
@@ -9,6 +11,8 @@ from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 
 DAY: Final = 86_400.0
 MAX_CERTIFICATES: Final = 8
@@ -25,6 +29,8 @@ class CertificateExpiry:
         self._emit = emit
         self._reported: dict[_Id, dict[float, int]] = {}
         """For each check, the days left at the last report, by expiry time of the certificate."""
+        self._recent: dict[_Id, deque[float]] = {}
+        """For each check that has lately seen such a certificate: the last expiry times."""
 
     def follow(self, pools: Mapping[str, Pool[DestKey]]) -> None:
         """Forget the reports of checks that are no longer in *pools*."""
@@ -33,21 +39,42 @@ class CertificateExpiry:
             for (name, key, checker), reported in self._reported.items()
             if name in pools and pools[name].has(key, checker)
         }
+        self._recent = {
+            check: recent for check, recent in self._recent.items() if check in self._reported
+        }
+
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield the certificates that expire soon, until their servers no longer show them."""
+        for (_, key, _), recent in self._recent.items():
+            expires = min(recent)
+            verb = "expires" if expires > time.time() else "has expired"
+            text = f"the certificate of {key} {verb} at {_when(expires)}"
+            yield ProblemView.of(ProblemKind.CERTIFICATE_EXPIRES, text, part=str(key))
 
     def note(self, name: str, key: DestKey, checker: Checker, expires: float) -> None:
         """Process the expiry (Unix time) of the certificate that a check of *key* received."""
         tls = checker.spec.tls
         days = int((expires - time.time()) // DAY)
+        check = name, key, checker
         if tls is None or days >= tls.expiry:
+            if (recent := self._recent.get(check)) is not None:
+                recent.append(inf)
+                if min(recent) == inf:
+                    del self._recent[check]
             return
-        reported = self._reported.setdefault((name, key, checker), {})
+        self._recent.setdefault(check, deque(maxlen=MAX_CERTIFICATES)).append(expires)
+        reported = self._reported.setdefault(check, {})
         before = reported.pop(expires, None)
         reported[expires] = days  # move it to the end, as the latest
         if before == days:
             return
         if len(reported) > MAX_CERTIFICATES:
             del reported[next(iter(reported))]
-        when = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expires))
+        when = _when(expires)
         self._emit(
             events.CertificateExpires(name, str(key), str(checker.spec), when, max(days, -1))
         )
+
+
+def _when(expires: float) -> str:
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expires))

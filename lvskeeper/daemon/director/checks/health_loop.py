@@ -41,8 +41,9 @@ from lvskeeper.daemon.director.checks.shortages import Shortages
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
-from lvskeeper.observe.events.health import TlsFilesUnusable
+from lvskeeper.daemon.runtime.unusable_tls_files import UnusableTlsFiles
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import Address
 
@@ -88,6 +89,7 @@ class HealthLoop:
         self._sessions = BfdProber()
         self._expiry = CertificateExpiry(emit)
         self._incomplete = IncompletePages(emit)
+        self._tls_files: Final = UnusableTlsFiles(emit)
         self.shortages: Final = Shortages(lambda: self._runner.first_packets)
         self._runner: ProbeRunner[Probe] = ProbeRunner(
             self._on_result,
@@ -98,7 +100,7 @@ class HealthLoop:
                 CheckKind.BFD: self._sessions.probe,
                 CheckKind.AGENT: partial(probe_agent, {} if agents is None else agents),
             },
-            on_unusable=lambda reason: emit(TlsFilesUnusable(reason)),
+            on_unusable=self._tls_files.update,
         )
         self._paused: frozenset[str] = frozenset()
         """Virtual servers whose checks are paused."""
@@ -117,6 +119,11 @@ class HealthLoop:
         self.lateness: Final = ProbeLateness(emit)
         self._unscanned: Iterator[Member] = iter(())
         self._scan_timer = self._loop.call_later(SILENCE_SCAN_INTERVAL, self._scan_for_silence)
+
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield what the checks have found besides their results."""
+        yield from self._tls_files.problems()
+        yield from self._expiry.problems()
 
     @asynccontextmanager
     async def hold(self) -> AsyncIterator[None]:

@@ -4,16 +4,19 @@ It also finds servers that disagree with the configuration about the header.
 """
 
 import asyncio
+import contextlib
+import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.handshakes import OF_HEADERS
 from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import PoolEffect, ServerDown, ServerUp
+from lvskeeper.core.health.spec import CheckSpec
 from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
@@ -31,6 +34,8 @@ from lvskeeper.typing_compat import override
 
 MAX_CONCURRENT_PROBES: Final = 32
 """Servers that are examined at a time."""
+RECHECK_INTERVAL: Final = 30.0
+"""Seconds after which a server that disagrees is examined again, as it may have been repaired."""
 
 ON_DIRECTOR: Final = ProblemView.of(
     ProblemKind.FEATURE_FAILS,
@@ -38,7 +43,12 @@ ON_DIRECTOR: Final = ProblemView.of(
     "Remove proxy_protocol there: such a server sees the client's address anyway.",
 )
 
-Question: TypeAlias = Callable[[], Awaitable[Mismatch | None]]
+
+@final
+class _Question(NamedTuple):
+    ask: Callable[[], Awaitable[Mismatch | None]]
+    check: CheckSpec | None = None
+    """The check whose result has raised it; ``None`` if clients bring the server a header."""
 
 
 def header_servers(spec: DirectorSpec) -> dict[DestKey, bool]:
@@ -73,9 +83,10 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         super().__init__(director)
         self._blocked = blocked
         self._servers: dict[DestKey, bool] = {}
-        self._questions: dict[DestKey, Question] = {}
+        self._questions: dict[DestKey, _Question] = {}
         self._probe_wanted = asyncio.Event()
-        self._mismatches: dict[DestKey, Mismatch] = {}
+        self._recheck_at = 0.0
+        self._mismatches: dict[DestKey, tuple[Mismatch, _Question]] = {}
 
     @override
     async def before_table(self, spec: DirectorSpec) -> None:
@@ -89,13 +100,48 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         if (wanted := header_servers(spec)) != self._servers:
             await self._send_to(wanted, spec)
         self._evaluate()
+        if self._mismatches or self._questions:
+            self._forget_removed(spec)
+
+    def _forget_removed(self, spec: DirectorSpec) -> None:
+        """Drop the questions and the mismatches that *spec* gives no reason for."""
+        checks = {
+            check
+            for virtual in spec.virtual_servers
+            for server in virtual.real_servers
+            for check in server.checks
+        }
+
+        def applies(key: DestKey, question: _Question) -> bool:
+            if question.check is None:
+                return self._servers.get(key, False)
+            return question.check in checks
+
+        self._questions = {key: ask for key, ask in self._questions.items() if applies(key, ask)}
+        self._mismatches = {
+            key: found for key, found in self._mismatches.items() if applies(key, found[1])
+        }
+
+    @override
+    def problems(self) -> Iterator[ProblemView]:
+        yield from super().problems()
+        for key, (found, _) in self._mismatches.items():
+            text = f"real server {key}: {found.text}"
+            yield ProblemView.of(ProblemKind.PROXY_MISMATCH, text, found.hint, str(key))
 
     @override
     def jobs(self) -> Iterator[Job]:
         yield from super().jobs()
-        yield Job(
-            "servers that expect no header", self._examine_servers, wait=self._probe_wanted.wait
-        )
+        yield Job("servers that expect no header", self._examine_servers, wait=self._until_due)
+
+    async def _until_due(self) -> None:
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(RECHECK_INTERVAL if self._mismatches else None):
+                await self._probe_wanted.wait()
+        if time.monotonic() >= self._recheck_at:
+            self._recheck_at = time.monotonic() + RECHECK_INTERVAL
+            for key, (_, question) in self._mismatches.items():
+                self._questions.setdefault(key, question)
 
     @override
     async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
@@ -120,7 +166,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         await self._count(servers | spared)
         for key, expects in servers.items():
             if expects and key.port and not before.get(key):
-                self._probe(key, partial(refuses_header, key))
+                self._probe(key, _Question(partial(refuses_header, key)))
 
     @override
     def _foreseen(self) -> dict[DestKey, ProblemView]:
@@ -158,12 +204,14 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                 # Trust the check's own setting, because the list of servers may be stale during a
                 # reload.
                 if effect.check.proxy_header:
-                    self._probe(key, partial(refuses_header, key))
+                    check = None if self._servers.get(key) else effect.check
+                    self._probe(key, _Question(partial(refuses_header, key), check))
                 elif isinstance(effect, ServerDown):
                     own = effect.key in {key, key._replace(port=0)} and not self._servers.get(key)
-                    self._probe(key, partial(misses_header, effect.check, of_clients=own))
+                    ask = partial(misses_header, effect.check, of_clients=own)
+                    self._probe(key, _Question(ask, effect.check))
 
-    def _probe(self, server: DestKey, question: Question) -> None:
+    def _probe(self, server: DestKey, question: _Question) -> None:
         self._questions[server] = question
         self._probe_wanted.set()
 
@@ -171,13 +219,16 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         """Probe the queued servers, and report each mismatch once until it changes or ends."""
         self._probe_wanted.clear()
         while group := list(self._questions)[:MAX_CONCURRENT_PROBES]:
+            asked, spec = [self._questions.pop(key) for key in group], self._director.spec
             try:
-                found = await asyncio.gather(*(self._questions.pop(key)() for key in group))
+                found = await asyncio.gather(*(question.ask() for question in asked))
             except OSError:
                 continue  # the server is probed again when its state next changes
-            for key, new in zip(group, found, strict=True):
+            for key, question, new in zip(group, asked, found, strict=True):
                 old = self._mismatches.pop(key, None)
                 if new is not None:
-                    self._mismatches[key] = new
-                    if new != old:
+                    self._mismatches[key] = new, question
+                    if old is None or new != old[0]:
                         self._emit(events.ProxyProtocolMismatch(str(key), *new))
+            if self._director.spec is not spec:  # a reload came meanwhile
+                self._forget_removed(self._director.spec)

@@ -4,7 +4,7 @@ A cookie offers a segment size and a window scale before a real server is chosen
 the server's. Every check that connects reports the server's options.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final, final
 
 from lvskeeper.core.fullnat.synproxy import MSS_LIMITS
@@ -16,6 +16,8 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.observe.events.syn_cookies import SynProxyMismatch
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 
 _TOO_HIGH: Final = "clients may send more than the server has room for"
 _TOO_LOW: Final = "windows look smaller to clients than they are, which limits throughput"
@@ -35,8 +37,13 @@ class ServerTcpOptions:
         self._fresh: set[str] = set()
         """Virtual servers that have changed since the last :meth:`measured`."""
         self._mismatches = ReportedProblems[SynProxyMismatch]()
+        self._harms = ReportedProblems[ProblemView]()
         self.changed = False
         """Whether any options have changed since the last :meth:`measured`."""
+
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield the options that promise clients more than a server offers; less only slows."""
+        return self._harms.current
 
     def follow(self, spec: DirectorSpec) -> None:
         """Store the options only of the servers in *spec* from now on."""
@@ -49,6 +56,7 @@ class ServerTcpOptions:
         self.changed = self.changed or kept != self._offers
         for gone in self._offers.keys() - kept:
             self._mismatches.update(gone, {})
+            self._harms.update(gone, {})
         self._offers = kept
         self._least.clear()
         self._fresh = set(kept)
@@ -105,8 +113,23 @@ class ServerTcpOptions:
                 found[option, promised, offered] = SynProxyMismatch(
                     virtual.name, option, promised, values, consequence
                 )
+        harms = {
+            option: _as_problem(event)
+            for (option, promised, offered), event in found.items()
+            if promised > offered[0]
+        }
+        self._harms.update(virtual.name, harms)
         for event in self._mismatches.update(virtual.name, found):
             self._emit(event)
+
+
+def _as_problem(event: SynProxyMismatch) -> ProblemView:
+    name = event.virtual_server
+    text = (
+        f"{name} promises {event.option} {event.promised}, and its servers offer {event.offered}: "
+        f"{event.consequence}"
+    )
+    return ProblemView.of(ProblemKind.SERVICE_IN_DOUBT, text, event.CURE, name, keyword="syn_proxy")
 
 
 def _distinct(values: Iterable[int]) -> tuple[int, ...]:

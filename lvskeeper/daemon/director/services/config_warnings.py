@@ -1,7 +1,7 @@
 """Finds configuration that a FULLNAT kernel cannot apply: missing LIPs, unsupported options."""
 
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -17,6 +17,8 @@ from lvskeeper.daemon.specs.director import (
 from lvskeeper.kernel.system.sysctls import ROOT, read_number
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import LocalAddressGap, OptionsPassedOver
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import ProblemView
 
 RESERVED: Final = "net/ipv4/vs/reserve_core"
 """The sysctl with the number of CPUs that carry no traffic; third-generation FULLNAT only."""
@@ -62,6 +64,15 @@ def config_warnings(
         return []
     reserved = read_number(RESERVED, root) or 0 if dialect is Dialect.FORK_V3 else 0
     return [*_missing_addresses(spec, dialect, online, reserved), *unsupported_options(spec)]
+
+
+def address_gaps(warnings: Iterable[Event]) -> Iterator[ProblemView]:
+    """Yield a problem for each of the *warnings* with which clients are refused."""
+    for gap in warnings:
+        if isinstance(gap, LocalAddressGap):
+            text = f"{gap.service} refuses clients: there is no LIP for {gap.missing}"
+            kind = ProblemKind.SERVICE_IN_DOUBT
+            yield ProblemView.of(kind, text, gap.CURE, gap.service, keyword="local_address_group")
 
 
 def _missing_addresses(

@@ -1,6 +1,6 @@
 """Reports changes of real and virtual servers: by events, scripts, pipes and mails."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Final, assert_never, final
 
@@ -38,6 +38,7 @@ from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.notify import NotifyProblem
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_duration
 
 MAX_RUNNING: Final = 8
@@ -63,6 +64,10 @@ class DirectorNotifier:
         self._pipes = Fifos(lambda text: emit(NotifyProblem(text)), self._runner)
         self._waiting: list[Callable[[], None]] | None = None
         """Scripts, pipe lines and mails that wait for :meth:`release`, in order."""
+
+    def problems(self) -> Iterator[ProblemView]:
+        """Yield what is wrong with the pipes."""
+        return self._pipes.problems()
 
     def hold(self) -> None:
         """Delay scripts, pipes and mails until :meth:`release`: the kernel is not ready yet.

@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
+from msgspec.structs import replace
+
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import State
@@ -13,6 +15,7 @@ from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
@@ -127,6 +130,11 @@ class Notifications(Component):
     @override
     def problems(self) -> Iterable[ProblemView]:
         return self._notifier.problems()
+
+    @override
+    def describe_instance(self, key: InstanceKey, view: InstanceView, now: float) -> InstanceView:
+        runs = self._notifier.last_runs(view.name, view.group)
+        return replace(view, notify_runs=runs) if runs else view
 
     @override
     def before_stop(self) -> None:

@@ -1,5 +1,6 @@
 """Report transitions of instances and groups by script, named pipe and mail."""
 
+import time
 from collections.abc import Callable, Iterator
 from typing import Final, Literal, TypeAlias, assert_never, final
 
@@ -12,7 +13,12 @@ from lvskeeper.core.vrrp.states import Cause, State
 from lvskeeper.daemon.ipc.channel import Mail
 from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY
 from lvskeeper.daemon.notify.fifos import Fifos
-from lvskeeper.daemon.notify.script_events import how_it_failed, script_events, waiting_event
+from lvskeeper.daemon.notify.script_events import (
+    SHOWN_OUTPUT,
+    how_it_failed,
+    script_events,
+    waiting_event,
+)
 from lvskeeper.daemon.notify.script_queue import ScriptOutcome, ScriptQueue
 from lvskeeper.daemon.notify.vrrp_text import alert, state_line
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
@@ -23,6 +29,7 @@ from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.router import NotifyRunView
 
 Kind: TypeAlias = Literal["INSTANCE", "GROUP"]
 
@@ -62,6 +69,10 @@ class VrrpNotifier:
         """By subject: the keyword of each command that its last transition has started."""
         self._failures: dict[str, dict[str, str]] = {}
         """By subject: how these have failed, by keyword."""
+        self._started: dict[str, dict[str, tuple[str, ...]]] = {}
+        """By subject: the command that each keyword has last started, the latest one last."""
+        self._runs: dict[str, dict[str, tuple[str, str, float]]] = {}
+        """By subject and keyword: the result, the output and the end of the last run."""
         self._masters: set[str] = set()
         self._role = SyncRole(master=False)
         self._scripts = ScriptQueue(
@@ -82,6 +93,8 @@ class VrrpNotifier:
                 self.deleted("GROUP", group.spec.name, 0, group.notifies)
         for subject, _ in _scripted(self._spec) - _scripted(spec):
             self._failures[subject] = {}
+            self._started.pop(subject, None)
+            self._runs.pop(subject, None)
         self._spec = spec
         self._mail_settings = msgspec.Raw(msgspec.json.encode(spec.mail))
         self._groups = groups
@@ -242,11 +255,15 @@ class VrrpNotifier:
             scripts.append(replace(notifies.any, argv=argv))
         facts = self._facts(kind, name, word, priority, cause)
         subject = f"{kind.lower()} {name}"
-        self._keywords[subject] = {
+        keywords = {
             started.argv: f"notify_{word.lower()}" if started is script else "notify"
             for started in scripts
-            if word == "MASTER"  # the others often fail because there is nothing to stop
         }
+        for argv, keyword in keywords.items():
+            self._started.setdefault(subject, {}).pop(keyword, None)
+            self._started[subject][keyword] = argv
+        # The scripts of the other states often fail because there is nothing to stop.
+        self._keywords[subject] = keywords if word == "MASTER" else {}
         self._failures[subject] = {}
         self._scripts.submit(subject, scripts, facts, passing=False)
 
@@ -284,9 +301,24 @@ class VrrpNotifier:
             self._emit(event)
         if keyword := self._keywords.get(outcome.subject, {}).get(outcome.argv):
             self._failures[outcome.subject][keyword] = "" if outcome.ok else how_it_failed(outcome)
+        for keyword, argv in reversed(self._started.get(outcome.subject, {}).items()):
+            if argv == outcome.argv:
+                run = how_it_failed(outcome), outcome.output[-SHOWN_OUTPUT:], time.monotonic()
+                self._runs.setdefault(outcome.subject, {})[keyword] = run
+                break
+
+    def last_runs(self, instance: str, group: str) -> tuple[NotifyRunView, ...]:
+        """Return the last run of each script of *instance*, and of its sync *group*."""
+        subjects = (f"instance {instance}", ""), (f"group {group}", f" of group {group}")
+        return tuple(
+            NotifyRunView(keyword + whose, result, time.monotonic() - ended, output)
+            for subject, whose in subjects
+            for keyword, (result, output, ended) in self._runs.get(subject, {}).items()
+        )
 
     def problems(self) -> Iterator[ProblemView]:
-        """Yield the scripts of each master that have failed; none runs a second time."""
+        """Yield the scripts of each master that have failed, and what is wrong with a pipe."""
+        yield from self._pipes.problems()
         subjects = [(f"instance {name}", name) for name in self._last]
         subjects += ((f"group {name}", names[0]) for name, names in self._members.items() if names)
         for subject, instance in subjects:

@@ -7,6 +7,7 @@ from typing import Final, assert_never, final
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.tracking.priority import Status, TrackId, TrackKind
+from lvskeeper.daemon.notify.script_events import SHOWN_OUTPUT
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.tracking import events as news
@@ -14,13 +15,11 @@ from lvskeeper.daemon.tracking.scripts import TrackedScripts
 from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.status.check_advice import check_advice
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import TrackView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
-
-MAX_OUTPUT: Final = 400
-"""Number of characters shown from the end of a failed script's output."""
 
 
 @final
@@ -65,18 +64,29 @@ class Trackers(Component):
     @override
     def problems(self) -> Iterator[ProblemView]:
         for name, reason in self._client.unrun.items():
-            text = f"{name} cannot run, so it would not notice a failure: {reason}"
-            yield ProblemView.of(ProblemKind.FEATURE_FAILS, text, part=name, keyword="vrrp_check")
+            advice = check_advice(self._client.diagnoses.get(name))
+            text = f"{name} cannot run: {reason}"
+            yield ProblemView.of(ProblemKind.CHECK_CANNOT_RUN, text, advice, name)
 
     @override
     def describe_track(self, track: TrackId, view: TrackView) -> TrackView:
         if failure := self._tracking.process_failure(track):
             return replace(view, failure=failure)
-        if (end := self._tracking.failure(track) or self._checks.failure(track)) is None:
+        if (run := self._tracking.last_run(track) or self._checks.last_run(track)) is None:
             return view
-        if track.kind is TrackKind.CHECK:
-            view = replace(view, diagnosis=self._client.diagnoses.get(track.name))
-        return replace(view, failure=str(end), output=end.output[-MAX_OUTPUT:])
+        end, ended = run
+        is_check = track.kind is TrackKind.CHECK
+        cannot_run = is_check and bool(end.error)
+        result = f"cannot run: {end.error}" if cannot_run else str(end)
+        return replace(
+            view,
+            result=result,
+            age=self._loop.time() - ended,
+            failure="" if end.status == 0 else result,
+            output=end.output[-SHOWN_OUTPUT:],
+            diagnosis=self._client.diagnoses.get(track.name) if is_check else None,
+            cannot_run=cannot_run,
+        )
 
     @override
     async def finish(self) -> None:

@@ -63,3 +63,16 @@ def test_two_certificates_that_a_server_shows_in_turn_are_each_reported_once_a_d
     for days in range(1, 2000):
         watch.note("web", KEY, checker, NOW + days)
     assert len(watch._reported[("web", KEY, checker)]) == MAX_CERTIFICATES
+
+
+def test_it_is_a_problem_until_the_server_no_longer_shows_it_or_the_check_is_gone() -> None:
+    watch, checker = CertificateExpiry(lambda _event: None), Checker(SPEC, 0.0)
+    watch.note("web", KEY, checker, time.time() + DAY)
+    for _ in range(MAX_CERTIFICATES):  # it may use several in turn
+        assert [problem.part for problem in watch.problems()] == [str(KEY)]
+        watch.note("web", KEY, checker, time.time() + 400 * DAY)
+    assert not [*watch.problems()]
+    watch.note("web", KEY, checker, time.time() - DAY)
+    assert "has expired" in next(watch.problems()).text
+    watch.follow({})
+    assert not [*watch.problems()]

@@ -103,6 +103,9 @@ def test_a_configured_promise_that_does_not_fit_is_reported_with_its_consequence
     here.book.measured(here.spec)
     (event,) = mismatches(here)
     assert word in event.consequence
+    assert len([*here.book.problems()]) == (word in {"room", "not agree"})
+    here.book.follow(spec(None))
+    assert not [*here.book.problems()]
 
 
 def test_a_scale_is_not_judged_where_none_is_promised() -> None:

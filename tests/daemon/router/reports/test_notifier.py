@@ -485,6 +485,9 @@ async def test_another_kind_of_file_is_reported_once_and_left_alone(
         f"FIFO {missing} cannot be used: No such file or directory",
     ]
     assert content(pipe) == "precious"
+    assert [problem.text for problem in bench.notifier.problems()] == bench.problems
+    bench.notifier.configure(fifos())
+    assert not [*bench.notifier.problems()]
 
 
 async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_current_state(
@@ -498,6 +501,7 @@ async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_curren
         state = State.BACKUP if number % 2 else State.MASTER
         notifier.entered("INSTANCE", f"VI_{number % 3}", state, number % 255, Notifies())
     notifier.lower_received("VI_0", 255, Notifies())
+    assert [problem.kind for problem in notifier.problems()] == ["fifo_fails"]
     assert unqueued_time() - start < 2
     assert bench.problems == [
         f"FIFO {pipe} is full because no program reads it; events are dropped"

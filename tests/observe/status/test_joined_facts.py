@@ -1,0 +1,81 @@
+"""Problems that follow from several facts, and facts that are only one problem."""
+
+import pytest
+from msgspec.structs import replace
+from support.observe import problem_cases as made
+from support.observe.problem_cases import after, cases
+
+from lvskeeper.observe.problem_kinds import ProblemKind as Kind
+from lvskeeper.observe.status.problem_list import list_problems
+from lvskeeper.observe.status.problem_text import verdict
+from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.views.public import public
+from lvskeeper.observe.views.router import NotifyRunView, PeerView, TrackView
+
+
+def kinds(snapshot):
+    return [problem.kind for problem in list_problems(snapshot)]
+
+
+def test_no_master_among_joined_directors_is_an_outage():
+    snapshot = cases()[Kind.NO_MASTER]
+    assert verdict(snapshot, list_problems(snapshot)).startswith("Not all clients are served")
+
+
+@pytest.mark.parametrize("state", ["MASTER", "BACKUP", "INIT", ""])
+def test_a_peer_that_serves_or_may_serve_prevents_that(state):
+    assert Kind.NO_MASTER not in kinds(made.with_peer(after(made.link_fails), state))
+
+
+def test_so_does_a_silent_director_or_a_master_that_is_not_joined():
+    nobody = cases()[Kind.NO_MASTER]
+    silent = replace(nobody.cluster, answers={"lb2": True, "lb3": False})
+    assert Kind.NO_MASTER not in kinds(replace(nobody, cluster=silent))
+    stranger = PeerView("192.0.2.9", 100, 5, 0.1)
+    assert Kind.NO_MASTER not in kinds(made.with_instance(nobody, peers=(stranger,)))
+
+
+def test_a_backup_may_be_without_a_master_during_an_election():
+    unheard = cases()[Kind.MASTER_UNHEARD]
+    assert kinds(made.with_instance(unheard, for_seconds=10.0)) == []
+    assert kinds(made.with_instance(unheard, peers=(PeerView("192.0.2.9", 0, 5, 3.0),))) == []
+
+
+def test_a_second_owner_is_listed_while_this_one_has_yielded():
+    backup = after(made.follows)
+    assert kinds(made.with_instance(backup, base=255, priority=255)) == []
+    assert kinds(made.with_instance(backup, base=255, priority=254)) == [Kind.FILE_MISTAKE]
+
+
+def test_a_full_conntrack_table_is_one_problem():
+    full = (ProblemView.of(Kind.TABLE_FULL, "no room", part="conntrack"),)
+    assert kinds(made.with_daemon(after(), refusals=full)) == [Kind.TABLE_FULL]
+    counted = made.with_daemon(cases()[Kind.CONNTRACK_FULL], refusals=full)
+    assert kinds(counted) == [Kind.CONNTRACK_FULL]
+
+
+def test_a_check_that_cannot_run_hides_no_failure_of_another():
+    unrun = TrackView("check a", well=False, weight=0, cannot_run=True)
+    snapshot = made.with_router(
+        after(), refusals=(ProblemView.of(Kind.CHECK_CANNOT_RUN, "a cannot run", part="a"),)
+    )
+
+    def with_tracks(*tracks):
+        faults = {f"check failed ({track.name})": "CHECK" for track in tracks}
+        return made.with_instance(
+            snapshot, tracks=tracks, impairments=(*faults,), fault_kinds=faults
+        )
+
+    (problem,) = list_problems(with_tracks(unrun))
+    assert problem.text == "vrrp_check: a cannot run; so instance one is impaired"
+    both = with_tracks(unrun, TrackView("check b", well=False, weight=0))
+    assert kinds(both) == [Kind.UNHEALTHY_MASTER, Kind.CHECK_CANNOT_RUN]
+
+
+def test_no_listener_gets_the_output_of_a_script_that_has_succeeded():
+    snapshot = made.with_instance(
+        after(),
+        tracks=(TrackView("script a", well=True, weight=0, output="hunter2"),),
+        notify_runs=(NotifyRunView("notify_master", "exit status 0", 1.0, "hunter2"),),
+    )
+    assert "hunter2" not in repr(public(snapshot))
