@@ -44,7 +44,7 @@ class Diagnostic(Struct, frozen=True):
     blocks_switch: bool = False
     """Whether a check, a tracker or a notification may work with keepalived, but not here."""
     harms: bool = False
-    """Whether it stops clients or a fail-over without another sign, so ``status`` must show it."""
+    """Whether the file makes it certain that clients or a fail-over suffer, so it is a problem."""
     relaxed: bool = False
     """Whether it would be an error without ``--compat``."""
 

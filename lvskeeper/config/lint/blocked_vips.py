@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, note, warning
 from lvskeeper.config.lint.vrrp_instance import VrrpSite
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.values.numbers import expand
@@ -20,14 +20,19 @@ def blocked_vips(config: Config, sites: Sequence[VrrpSite]) -> Iterator[Diagnost
     ]
     # Beside virtual servers, a further address is usually the gateway of the real servers.
     if blocked and not _has_virtual_server(config):
-        site, address = blocked[0], blocked[0].instance.held[0].address
+        # The file does not show whether the address is a gateway; a tracked program suggests not.
+        site = next(filter(_tracks_program, blocked), blocked[0])
+        report, address = warning if _tracks_program(site) else note, site.instance.held[0].address
         message = (
             f"vrrp_strict drops all packets for {format_address(address)}, so no client reaches a "
             "program at this address"
         )
-        yield warning(
-            Code.BLOCKED_VIP, site.entry("virtual_ipaddress", address), message, harms=True
-        )
+        yield report(Code.BLOCKED_VIP, site.entry("virtual_ipaddress", address), message)
+
+
+def _tracks_program(site: VrrpSite) -> bool:
+    instance = site.instance
+    return bool(instance.track_script or instance.track_check or instance.track_process)
 
 
 def _has_virtual_server(config: Config) -> bool:

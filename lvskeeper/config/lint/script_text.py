@@ -1,6 +1,7 @@
 """Mistakes inside scripts, which run without an error but do not test what their author means.
 
 These rules only search the text. Each is silent where a script might handle the matter otherwise.
+A match is still a guess, so it is a warning of ``check``, and never a problem of the daemon.
 """
 
 import re
@@ -35,6 +36,12 @@ _READS_ANSWER: Final = pattern(
     r"""|\s["']?\$(?!\{?\w*(?:URL|url))|\|\|\s*(?:true|:)|\s(?:-X\s*P|-d\s|--data|--request)"""
 )
 """``curl`` fails by the status, the script may read the answer, or the request is no test."""
+_STATUS_COUNTS: Final = pattern(
+    r"""(?:"[^"]*"|'[^']*'|[<>]&|&>|[^;&|\n"'])*+"""
+    r"""(?:&&|\|\|[ \t]*\S|[;\s]*+(?:then\b|\Z|[^\n;]*\$\?))"""
+)
+"""The arguments of a command, if a condition follows them or the script ends with its status."""
+_WRITES_FILE: Final = pattern(r"\becho\s[^;&|>\n]{0,200}>\s*+(?![>&]|/dev/)")
 _USES_OUTPUT: Final = pattern(r"^(?!.*\bip\s).*(?:\$\(|`|(?<!\|)\|(?!\|))")
 _CLIENT: Final = pattern(
     rf"(?:{_COMMAND}(?:curl|wget|nc|ncat|ping6?|dig|nslookup)\s|/dev/tcp/)[^|;&]*"
@@ -64,6 +71,8 @@ class _Script(NamedTuple):
     lines: Sequence[str]
     process: str = ""
     """The name of its process, if that is the name of its file."""
+    writes_file: bool = False
+    """Whether a message goes into a file, which ``track_file`` may read."""
 
     def find(self, wanted: re.Pattern[str]) -> Iterator[tuple[str, re.Match[str]]]:
         """Yield each line that matches: its name for a message, and the match."""
@@ -98,7 +107,7 @@ def lint_script_texts(built: Built, files: Files) -> Iterator[Diagnostic]:
                 *_asks_vip(text, addresses or ()),
             )
         for code, message, hint in found:
-            yield warning(code, script.at.span(1), message, hint, harms=decides)
+            yield warning(code, script.at.span(1), message, hint)
 
 
 def _moved_addresses(config: Config) -> dict[tuple[str, ...], set[str]]:
@@ -125,8 +134,12 @@ def _read(argv: Sequence[str], files: Files, known: dict[str, _Script]) -> _Scri
         text = files.script_text(path)
         lines = _lines(text) if by_shell or _SHEBANG.match(text) else ()
         is_named = not by_shell and "env" not in text.partition("\n")[0]
-        known[path] = _Script(path, lines, path.rpartition("/")[2][:MAX_PROCESS_NAME] * is_named)
-    return known[path] if known[path].lines else _Script("", _lines(" ".join(words)))
+        process = path.rpartition("/")[2][:MAX_PROCESS_NAME] * is_named
+        known[path] = _Script(path, lines, process, bool(_WRITES_FILE.search(text)))
+    if known[path].lines:
+        return known[path]
+    command = " ".join(words)
+    return _Script("", _lines(command), writes_file=bool(_WRITES_FILE.search(command)))
 
 
 def _lines(text: str) -> list[str]:
@@ -151,8 +164,17 @@ def _ignores_status(script: _Script) -> Iterator[tuple[Code, str, str]]:
     if calls and not any(_READS_ANSWER.search(match.string) for _, match in calls):
         if script.has(_USES_OUTPUT):  # perhaps that of a function with this call
             return
-        message = f"{calls[0][0]} runs curl without -f, so an answer such as 503 counts as success"
-        yield Code.WRONG_TEST, message, "Add -f, and ask a URL that answers 200, such as /healthz."
+        # Other calls only send a message.
+        if where := next((where for where, call in calls if _status_counts(script, call)), ""):
+            message = f"{where} runs curl without -f, so an answer such as 503 counts as success"
+            hint = "Add -f, and ask a URL that answers 200, such as /healthz."
+            yield Code.WRONG_TEST, message, hint
+
+
+def _status_counts(script: _Script, call: re.Match[str]) -> bool:
+    later = script.lines[script.lines.index(call.string) + 1 :]
+    following = next(filter(str.strip, later), "")
+    return _STATUS_COUNTS.match(f"{call.string[call.end() :]}\n{following}") is not None
 
 
 def _asks_vip(script: _Script, addresses: Collection[str]) -> Iterator[tuple[Code, str, str]]:
@@ -167,7 +189,8 @@ def _asks_vip(script: _Script, addresses: Collection[str]) -> Iterator[tuple[Cod
 
 
 def _only_prints(script: _Script) -> Iterator[tuple[Code, str, str]]:
-    if _ONLY_PRINTS.search("\n".join(script.lines)) and not script.has(_MAY_FAIL):
+    has_result = script.writes_file or script.has(_MAY_FAIL)
+    if not has_result and _ONLY_PRINTS.search("\n".join(script.lines)):
         message = f"{script.path or 'this command'} only prints its result, so it never fails"
         yield (
             Code.WRONG_TEST,

@@ -4,6 +4,7 @@ from collections.abc import Callable, Sequence
 from pathlib import PurePath
 from typing import Final, NamedTuple, final
 
+from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.load import Loaded
 from lvskeeper.daemon.rehearsal.node import Node
 
@@ -75,13 +76,17 @@ def unused_conditions(files: Sequence[NodeFile]) -> list[str]:
     ]
 
 
+_SUSPECTED: Final = frozenset({Code.WRONG_TEST, Code.NAMES_KEEPALIVED, Code.BLOCKED_VIP})
+"""Warnings that a line may not work, while the simulation assumes that it does."""
+
+
 def unsimulated(files: Sequence[NodeFile]) -> list[str]:
     """Return a note for each line that ``--compat`` has dropped, or that does not work."""
     return [*{
         f"{found.span}: {found.message}{', so the simulation is without it' * found.relaxed}": None
         for file in files
         for found in file.loaded.warnings
-        if found.relaxed or found.harms
+        if found.relaxed or found.harms or found.code in _SUSPECTED
     }]  # fmt: skip
 
 

@@ -27,7 +27,7 @@ vrrp_instance web {{
 def messages(script, command=PATH, **surroundings):
     files = MemoryFiles({"a.conf": FILE.format(command), PATH: f"#!/bin/bash\n{script}\n"})
     found = load("a.conf", files, Surroundings(**surroundings)).warnings
-    assert all(warning.harms for warning in found)
+    assert not any(warning.harms for warning in found), "a guess must raise no alert"
     return [warning.message for warning in found]
 
 
@@ -44,6 +44,7 @@ def messages(script, command=PATH, **surroundings):
         ("pgrep -f nginx >/dev/null", "own processes"),
         ("pidof nginx || systemctl stop keepalived.service", "keepalived"),
         ("pgrep nginx", "own processes"),
+        ("curl -s localhost >/dev/null\nif [ $? -ne 0 ]; then exit 1; fi", "without -f"),
         ("curl -s $URL >/dev/null", "without -f"),
         ("killall -0 keepalived", "keepalived"),
         ("/etc/init.d/keepalived stop", "keepalived"),
@@ -80,6 +81,10 @@ def test_a_mistake_is_named_with_its_line(script, words):
         "dig +short @127.0.0.1 name | grep -q 192.0.2.10",
         "[ -f /run/active ] || exit 0\ncurl -f 192.0.2.10",
         "pidof nginx || exit 1\ncurl -s http://monitor/ping || true",
+        'pidof nginx && exit 0\ncurl -s "http://monitor/send?a=1&b=2" >/dev/null 2>&1\nexit 1',
+        "if ! pidof nginx; then curl -s -F message=down http://monitor/; exit 1; fi",
+        "pidof nginx && exit 0\ncurl -s http://monitor/down || logger lost\nexit 1",
+        "if pidof nginx; then echo 0 > /run/weight; else echo 1 > /run/weight; fi",
         "get() {\ncurl -s localhost\n}\nget | grep -q OK",
         "answer=$(\ncurl -s localhost\n)",
         "ps -ef | grep haproxy |\ngrep -v grep",
@@ -108,3 +113,11 @@ def test_a_printed_result_does_not_count(script):
 
 def test_under_the_name_keepalived_a_script_finds_the_daemon():
     assert messages("killall -0 keepalived", as_keepalived=True) == []
+
+
+@pytest.mark.parametrize(("tracks", "severity"), [(True, "WARNING"), (False, "NOTE")])
+def test_vrrp_strict_may_be_right_for_a_gateway(tracks, severity):
+    text = "global_defs {\nvrrp_strict\n}\n" + FILE.format("/bin/true")
+    files = MemoryFiles({"a.conf": text if tracks else text.replace("        chk\n", "")})
+    found = [it for it in load("a.conf", files).diagnostics if it.code.number == "LK0445"]
+    assert [(it.severity.name, it.harms) for it in found] == [(severity, False)]

@@ -39,7 +39,7 @@ class Mistake:
     failure: str = ""
     """What must happen on the master before it harms."""
     kind: str = ""
-    """Of the problem while it harms; empty if the service does not start with it."""
+    """Of the problem while it harms; empty if only *first* names it."""
     shown: str = ""
     """A pattern for that problem, if it is not *cause*."""
     seen_on: str = "lb2"
@@ -60,6 +60,11 @@ def in_the_file(cause, edits=None, **more):
     return Mistake("check", cause, edits or {}, kind="file_mistake", seen_on="lb1", **more)
 
 
+def suspected(cause, edits=None, **more):
+    """Return a mistake that the file does not make certain, so it is only a warning."""
+    return Mistake("check", cause, edits or {}, seen_on="lb1", **more)
+
+
 def in_a_run(cause, script):
     return Mistake("status", cause, script=script, on="lb2", kind="instance_fault")
 
@@ -77,7 +82,7 @@ MISTAKES = {
     "a file that the service may not read": Mistake(
         "check", "who may not read it", machine="chmod 600 /etc/lvskeeper/lvskeeper.conf"
     ),
-    "vrrp_strict from the sample file": in_the_file(
+    "vrrp_strict from the sample file": suspected(
         "vrrp_strict drops all packets", {"web_listen": "vrrp_strict\nweb_listen", PASSWORD: ""}
     ),
     "a tracked script that is not defined": in_the_file(
@@ -136,18 +141,16 @@ MISTAKES = {
     "a pipe without a shell": Mistake("check", "needs a shell", {SCRIPT: "ss -ltn | grep -q :80"}),
     "a script that is slower than its interval": in_a_run("script alive: timed out", "sleep 3"),
     "a script whose command is not installed": in_a_run("exit status 127", "nc -z 127.0.0.1 80"),
-    "a script that stops keepalived": in_the_file(
-        "line 2 .* looks for keepalived or stops it", failure=STOP,
+    "a script that stops keepalived": suspected(
+        "line 2 .* looks for keepalived or stops it",
         script="pidof nginx || systemctl stop keepalived\nexit 0",
     ),
-    "curl without -f": in_the_file(
-        "curl without -f", script=CURL.replace("-fs", "-s"), failure=BREAK
+    "curl without -f": suspected("curl without -f", script=CURL.replace("-fs", "-s")),
+    "a script that asks the VIP": suspected(
+        f"asks the VIP {VIP}", script=f"curl -fsm 0.5 http://{VIP}/"
     ),
-    "a script that asks the VIP": in_the_file(
-        f"asks the VIP {VIP}", script=f"curl -fsm 0.5 http://{VIP}/", symptoms="instance_fault"
-    ),
-    "a grep that finds itself": in_the_file(
-        "finds the script's own processes", script="ps aux | grep nginx", failure=STOP
+    "a grep that finds itself": suspected(
+        "finds the script's own processes", script="ps aux | grep nginx"
     ),
     # The machine and the network
     "a firewall without a rule for VRRP": Mistake(
