@@ -16,6 +16,7 @@ SILENCE_TIMEOUT: Final = 4.0
 seconds, and Linux gives up a silent next hop after 3."""
 VERDICT_DELAY: Final = 0.5
 """Seconds after the last packet until the other causes are final."""
+_IDLE: Final = "the connection is open, and no side has sent data"
 
 
 def explain(connection: Connection, machine: Machine) -> Explanation:
@@ -50,7 +51,9 @@ def _progress(path: Path) -> Iterator[str]:
     else:
         yield f"{PROTOCOLS[path.connection.protocol]} from {path.client} to {path.service}"
     if path.cookie:
-        yield "was answered with a SYN cookie"
+        yield f"was answered {'with a SYN cookie' if path.forwarded else 'by this machine'}"
+    if path.is_local:
+        yield "went to a program on this machine"
     if path.forwarded:
         tunnel = " through a tunnel" if path.tunnelled else ""
         yield f"was sent to {_server(path)}{tunnel} on {path.forwarded[0].device}"
@@ -61,7 +64,7 @@ def _find(path: Path, machine: Machine) -> Finding:
         _wrong_source(path, machine)
         or _dropped(path, machine)
         or _refused(path, machine)
-        or _silent(path)
+        or _silent(path, machine)
         or _answered(path)
         or _vanished(path, machine)
         or Finding(Cause.UNKNOWN, "nothing more was seen", final=False)
@@ -74,6 +77,9 @@ def _wrong_source(path: Path, machine: Machine) -> Finding | None:
     if wrong is None:
         return None
     text = f"the reply left {wrong.device} with the source {wrong.source} instead of {path.service}"
+    if path.is_local:
+        text += f": let the program listen on {path.service}, not on all addresses"
+        return Finding(Cause.NOT_TRANSLATED, text)
     if machine.flow_rules:
         rule = machine.flow_rules[0]
         program = owner_of(rule.family, rule.table, rule.chain, rule.chains)
@@ -88,7 +94,7 @@ def _wrong_source(path: Path, machine: Machine) -> Finding | None:
 
 def _dropped(path: Path, machine: Machine) -> Finding | None:
     """Find a packet that was dropped, and after which nothing got through."""
-    if path.has_data and path.connection.closed:
+    if (path.has_data or path.is_local) and path.connection.closed:
         return None
     lost = [step for step in path.dropped if step.at > path.success and not step.flags & Flag.RST]
     rules = [verdict for verdict in path.connection.verdicts if verdict.at > path.success]
@@ -117,10 +123,21 @@ def _refused(path: Path, machine: Machine) -> Finding | None:
     return None
 
 
-def _silent(path: Path) -> Finding | None:
+def _silent(path: Path, machine: Machine) -> Finding | None:
     """Find a server that has not answered, or that answers the client itself."""
-    if not path.forwarded or path.replies or path.translated:
+    if not path.waits or path.translated:
         return None
+    device = machine.filtered_servers.get(path.server.address) if path.server else None
+    if device and not path.direct:
+        text = (
+            f"rp_filter drops the packets of {path.server} on {device}, because the route to it"
+            " leads through another interface"
+        )
+        return Finding(Cause.RP_FILTER, text, advice.rp_filter(device))
+    return _unanswered(path)
+
+
+def _unanswered(path: Path) -> Finding:
     if path.connection.protocol != TCP:
         return _silent_datagram(path)
     if path.direct and path.went_on and not path.cookie:
@@ -173,20 +190,17 @@ def _answered(path: Path) -> Finding | None:
         return Finding(Cause.WORKS, "the client got an answer: this works")
     if path.has_data:
         return Finding(Cause.WORKS, "the client got data: this connection works")
-    if any(step.flags & (Flag.FIN | Flag.RST) for step in path.replies):
+    of_server = path.answers if path.is_local else path.replies
+    if any(step.flags & (Flag.FIN | Flag.RST) for step in of_server):
         return Finding(
             Cause.WORKS, f"{_server(path)} accepted the connection and closed it without data"
         )
     if not any(step.payload for step in path.arrived):
-        return Finding(
-            Cause.UNFINISHED,
-            "the connection is open, and no side has sent data",
-            final=path.connection.closed,
-        )
+        return Finding(Cause.UNFINISHED, _IDLE, final=path.connection.closed)
     return Finding(
         Cause.SILENT_SERVER,
         f"the connection is open, but {_server(path)} has not answered the client's data",
-        advice.listening(path.server, TCP),
+        advice.unread(path.service) if path.is_local else advice.listening(path.server, TCP),
         final=False,
     )
 
@@ -197,7 +211,7 @@ def _vanished(path: Path, machine: Machine) -> Finding | None:
         text = f"{_server(path)} answered, but the reply did not leave this machine"
         return Finding(Cause.UNKNOWN, text, final=False)
     if path.cookie:
-        text = "the client has not completed the handshake"
+        text = _IDLE if path.went_on else "the client has not completed the handshake"
         return Finding(Cause.UNFINISHED, text, final=False)
     return _unseen(path, machine)
 
@@ -224,4 +238,4 @@ def _unseen(path: Path, machine: Machine) -> Finding | None:
 
 
 def _server(path: Path) -> str:
-    return str(path.server or "the real server")
+    return "the program" if path.is_local else str(path.server or "the real server")

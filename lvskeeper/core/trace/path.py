@@ -50,9 +50,24 @@ class Path:
         return step.target == self.client
 
     @cached_property
+    def is_local(self) -> bool:
+        """Whether a program on this machine has answered.
+
+        A SYN-ACK or a RST does not show that: ``syn_proxy`` and a closed port send them too.
+        """
+        if self.forwarded or self.replies or not self.arrived:
+            return False
+        return any(not step.flags & (Flag.SYN | Flag.RST) for step in self.answers)
+
+    @property
+    def waits(self) -> bool:
+        """Whether the real server has not replied yet."""
+        return bool(self.forwarded) and not self.replies
+
+    @cached_property
     def cookie(self) -> bool:
-        """Whether the director itself has answered the SYN, as ``syn_proxy`` does."""
-        first = next(iter(self.answers), None)
+        """Whether the director itself has answered the SYN, and may be ``syn_proxy``."""
+        first = None if self.is_local else next(iter(self.answers), None)
         if first is None or first.flags & (Flag.SYN | Flag.ACK) != Flag.SYN | Flag.ACK:
             return False
         return not any(step.at < first.at for step in (*self.replies, *self.forwarded))

@@ -165,6 +165,8 @@ class Machine(Struct, frozen=True):
     conntrack_full: bool = False
     reverse_path_drops: int = 0
     """Packets of any client that rp_filter has dropped since the trace began."""
+    filtered_servers: dict[Address, str] = {}
+    """The interface on which strict ``rp_filter`` drops the packets of a real server, also ARP."""
     idle_services: frozenset[Endpoint] = frozenset()
     """Services of IPVS without a real server that takes new connections."""
     packets_seen: bool = True

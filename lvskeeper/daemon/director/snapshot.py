@@ -235,7 +235,8 @@ def view_virtual(
     """
     spec, pool = virtual.spec, virtual.pool
     absent = table.absent(spec) if table else {}
-    silent = table.replies.silent(spec) if table and table.replies else {}
+    replies = table.replies if table else None
+    silent = replies.silent(spec) if replies else {}
     serving = _accepted(virtual, absent, now)
     steps = virtual.steps(now)
     suspects = frozenset[DestKey]().union(*virtual.suspects(now).values())
@@ -265,6 +266,7 @@ def view_virtual(
                 overrides,
                 refused=absent.get(share.key, ""),
                 silent=silent.get(share.key, ""),
+                filtered_on=replies.filtered_on(server.address) if replies and silent else "",
                 starting=10 * steps.get(share.key, STEPS),
                 suspect=share.key in suspects,
             )
@@ -275,9 +277,7 @@ def view_virtual(
         blocked=virtual.why_blocked(table),
         suspends=spec.suspends,
         announce=bool(spec.vip_device),
-        silent=table is not None
-        and table.replies is not None
-        and table.replies.is_silent(spec.name),
+        silent=replies is not None and replies.is_silent(spec.name),
         sticks=keeps_flows
         and ServiceFlag.ONE_PACKET not in spec.flags
         and all(key.protocol is Protocol.UDP for key in spec.keys)
@@ -294,6 +294,7 @@ def _view_server(
     *,
     refused: str,
     silent: str,
+    filtered_on: str,
     starting: int,
     suspect: bool,
 ) -> ServerView:
@@ -318,6 +319,7 @@ def _view_server(
         reset_after=server.reset_after,
         refused_client=None if refused_at is None else max(0.0, now - refused_at),
         redispatch=_view_redispatch(virtual, share, now, suspect=suspect),
+        filtered_on=filtered_on,
     )
 
 

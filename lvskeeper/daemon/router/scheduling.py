@@ -1,14 +1,15 @@
 """The priority, the processors and the locked memory of the router process."""
 
-from collections.abc import Iterable
 from typing import Final, final
+
+from msgspec.structs import replace
 
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.system.scheduling import set_scheduling
 from lvskeeper.observe.events.vrrp import SchedulingFailed
-from lvskeeper.observe.status.problems import ProblemEvent
+from lvskeeper.observe.views.router import RouterView
 from lvskeeper.typing_compat import override
 
 
@@ -37,5 +38,7 @@ class Scheduling(Component):
             self._emit(event)
 
     @override
-    def problems(self) -> Iterable[ProblemEvent]:
-        return self._refused.current
+    def describe(self, view: RouterView) -> RouterView:
+        # No client fails for this. Adverts that do come late have their own report.
+        refused = tuple(f"{event.what} ({event.reason})" for event in self._refused.current)
+        return replace(view, refused_tuning=refused)

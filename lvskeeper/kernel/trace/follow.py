@@ -7,6 +7,7 @@ from typing import Final
 from lvskeeper.core.trace.connections import Connection, Connections
 from lvskeeper.core.trace.explain import SILENCE_TIMEOUT, VERDICT_DELAY, explain, is_settled
 from lvskeeper.core.trace.findings import Explanation
+from lvskeeper.core.trace.path import Path
 from lvskeeper.core.trace.steps import Machine, Step
 from lvskeeper.kernel.trace.tracer import Tracer
 
@@ -37,6 +38,8 @@ def follow(
                 connections.add(news)
             else:
                 connections.add_verdict(news)
+        paths = (Path(connection) for connection in connections if id(connection) not in explained)
+        tracer.servers.watch(path.server.address for path in paths if path.server and path.waits)
         if not tracer.sees_packets and now - looked >= SILENCE_TIMEOUT:
             looked, machine = now, tracer.complete(connections)
         settled = [

@@ -7,7 +7,7 @@ from typing import Final, final
 from lvskeeper.core.trace.steps import Endpoint, Machine
 from lvskeeper.kernel.ipvs.proc import TABLE, parse_backends, parse_services
 from lvskeeper.kernel.trace.listing import flow_rules
-from lvskeeper.units import parse_address
+from lvskeeper.units import Address, parse_address
 
 _LEGACY: Final = (Path("/proc/net/ip_tables_names"), Path("/proc/net/ip6_tables_names"))
 _CONNTRACK: Final = Path("/proc/sys/net/netfilter")
@@ -27,7 +27,9 @@ class MachineReader:
         """Count drops from now on."""
         self._dropped = _reverse_path_drops()
 
-    def read(self, *, packets_seen: bool, rules_seen: bool) -> Machine:
+    def read(
+        self, filtered_servers: dict[Address, str], *, packets_seen: bool, rules_seen: bool
+    ) -> Machine:
         """Return the facts; *packets_seen* and *rules_seen* say which sources work."""
         legacy = " ".join(_text(path) for path in _LEGACY)
         entries, limit = (_number(_CONNTRACK / f"nf_conntrack_{name}") for name in ("count", "max"))
@@ -37,6 +39,7 @@ class MachineReader:
             bool(_number(_NAT_TRACKED)),
             0 < limit <= entries,
             _reverse_path_drops() - self._dropped,
+            filtered_servers,
             _idle_services(),
             packets_seen,
             rules_seen,

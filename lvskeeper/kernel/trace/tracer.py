@@ -9,6 +9,7 @@ from lvskeeper.core.trace.connections import Connections
 from lvskeeper.core.trace.steps import Machine, RuleDrop, Step
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.packet_trace import PacketTrace
+from lvskeeper.kernel.network.reverse_path import ReversePathWatch
 from lvskeeper.kernel.trace.entries import read_conntrack, read_ipvs
 from lvskeeper.kernel.trace.machine import MachineReader
 from lvskeeper.kernel.trace.rules import RuleTrace
@@ -34,6 +35,8 @@ class Tracer:
         self._packets: PacketTrace | None = None
         self._rules: RuleTrace | None = None
         self._machine: Final = MachineReader()
+        self.servers: Final = self._open.enter_context(contextlib.closing(ReversePathWatch()))
+        """Watches real servers, because their ARP requests belong to no connection."""
         self.blind: Final[list[str]] = []
         """What this machine does not show, and why, one sentence each."""
 
@@ -91,7 +94,9 @@ class Tracer:
         for entry in read_ipvs(self._client):
             connections.enter(entry)
         return self._machine.read(
-            packets_seen=self._packets is not None, rules_seen=self._rules is not None
+            self.servers.filtered(),
+            packets_seen=self._packets is not None,
+            rules_seen=self._rules is not None,
         )
 
     def begin(self) -> None:

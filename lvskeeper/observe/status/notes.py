@@ -24,6 +24,11 @@ def note_lines(snapshot: Snapshot) -> Iterator[str]:
             "note: if the script passes by hand, mind that it gets no login environment and may "
             "run as another user; if only notify_master starts the service, use `weight impaired`"
         )
+    if snapshot.router and (refused := snapshot.router.refused_tuning):
+        yield (
+            f"note: the router process runs without {in_words(refused)}, so a busy machine may "
+            "delay adverts"
+        )
     if failure := snapshot.daemon.mail_failure:
         yield f"note: smtp_server has not taken the last mail: {failure}"
 

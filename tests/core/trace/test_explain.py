@@ -251,6 +251,26 @@ CASES: Final = {
         ),
         Cause.REFUSED, "10.1.1.2:8080 refused it (RST)", "on 10.1.1.2: ss",
     ),
+    "a local program": (
+        (received(), answered(), received(ACK), received(DATA), answered(DATA)),
+        Cause.WORKS, "front; went to a program on this machine; the client got data", "",
+    ),
+    "a local program that hangs": (
+        (received(), answered(), received(ACK), received(DATA), answered(ACK)),
+        Cause.SILENT_SERVER, "the program has not answered the client's data", "ss -tanp",
+    ),
+    "a local program that closes": (
+        (received(), answered(), received(ACK), answered(FIN | ACK)),
+        Cause.WORKS, "the program accepted the connection and closed it without data", "",
+    ),
+    "only a handshake with this machine": (
+        (received(), answered(), received(ACK)),
+        Cause.UNFINISHED, "was answered by this machine; the connection is open", "",
+    ),
+    "a local program that replies from another address": (
+        (PACKET, answered(Flag(0), "198.51.100.2:80", protocol=UDP)),
+        Cause.NOT_TRANSLATED, "let the program listen on 198.51.100.1:80", "",
+    ),
     "DR without the virtual address": (
         (received(), DIRECT, received(), DIRECT, IPVS),
         Cause.SILENT_SERVER, "sent to 10.0.0.50:80 on back; no reply came through this director",
@@ -396,3 +416,10 @@ def test_a_connection_is_complete_if_conntrack_was_read_before_its_first_packet(
     connections.add(replace(received(), at=7.0))
     (found,) = connections
     assert (found.complete, found.began) == (True, 7.0)
+
+
+def test_a_server_whose_arp_requests_are_filtered_is_not_blamed() -> None:
+    machine = Machine(filtered_servers={end(SERVER).address: "third"})
+    said = seen(received(), forwarded(), machine=machine)
+    assert said.cause is Cause.RP_FILTER
+    assert said.command == "sysctl -w net.ipv4.conf.third.rp_filter=2"

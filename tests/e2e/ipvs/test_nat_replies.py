@@ -1,11 +1,12 @@
-"""A common mistake with NAT: the replies of the real servers do not pass the director."""
+"""Common mistakes with NAT: the replies of the real servers do not pass the director."""
 
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.networks.site_of_clients import FRONT, OUTSIDE, Service, Site, address
+from support.networks.site_of_clients import BACK, FRONT, OUTSIDE, Service, Site, address
 from support.waiting import wait_until
 
+from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.observe.problem_kinds import ProblemKind
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
@@ -32,3 +33,23 @@ def test_each_view_names_the_route_of_the_real_server(tmp_path):
         for text in (status, doctor):
             assert "route to its clients must lead through this director" in text
         assert "lvskeeper doctor" not in doctor
+
+
+def test_strict_rp_filter_of_the_director_is_named(tmp_path):
+    with Site(tmp_path, (DIRECTOR,), (SERVER,), [NAT]).running() as site:
+        director, server = site.hosts[DIRECTOR], address(BACK, 4, SERVER)
+        # Requests leave by one interface, and replies arrive on the other.
+        set_sysctls(site.hosts[SERVER].name, {"ipv4/conf/all/arp_ignore": "0"})
+        director.ip(f"route add {server} dev {FRONT}")
+        strict = {"ipv4/conf/all/rp_filter": "0", f"ipv4/conf/{BACK}/rp_filter": "1"}
+        set_sysctls(director.name, strict)
+        clients = [address(FRONT, 4, number) for number in (61, 62, 63)]
+        site.hosts[OUTSIDE].ip(*(f"address add {client}/24 dev {FRONT}" for client in clients))
+
+        def is_named():
+            assert {site.ask(OUTSIDE, NAT, client) for client in clients} == {(None, None)}
+            return any(f"packets on {BACK}" in it.text for it in site.problems(DIRECTOR))
+
+        wait_until(is_named, lambda: site.command(DIRECTOR, "status"))
+        set_sysctls(director.name, {f"ipv4/conf/{BACK}/rp_filter": "2"})
+        wait_until(lambda: site.ask(OUTSIDE, NAT)[0] == SERVER)

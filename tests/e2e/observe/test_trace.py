@@ -13,7 +13,7 @@ from typing import Final
 
 import pytest
 from msgspec.structs import replace
-from support.observe.tracing import NEEDS_PROGRAM, Sentence, Trace, connection
+from support.observe.tracing import EXPLAINED, NEEDS_PROGRAM, Sentence, Trace, connection
 from support.waiting import wait_until
 
 from lvskeeper.core.access.policy import Gate, Policy
@@ -42,6 +42,8 @@ pytestmark = [pytest.mark.root, pytest.mark.timeout(600), NEEDS_PROGRAM]
 
 HTTP, COOKIES, IDLE, ECHO, CLOSED = 80, 81, 82, 53, 84
 """Ports of the virtual servers; the last has none."""
+LOCAL: Final = 85
+"""Port of a program on the director."""
 SERVER_PORT: Final = 8080
 SERVER: Final = f"{real_server(1)[0]}:{SERVER_PORT}"
 FULLNAT, NAT, DIRECT_ROUTING = (VIPS4[number] for number in (0, 1, 3))
@@ -346,6 +348,17 @@ def test_a_server_that_refuses(site: Site, vip: str) -> None:
 def test_a_port_without_a_service(site: Site, vip: str) -> None:
     said = site.query(vip, CLOSED)
     assert "this machine refused it: it has no service" in said.text
+
+
+def test_a_program_on_the_director(site: Site) -> None:
+    with inside(site.director.name, lambda: socket.create_server((FULLNAT, LOCAL))) as listener:
+        listener.settimeout(EXPLAINED)
+        with connection(site.lab.client, FULLNAT, LOCAL) as port, listener.accept()[0] as served:
+            served.sendall(served.recv(100))
+            said = site.traces[4].explain(port)
+    assert said.text.endswith(
+        "went to a program on this machine; the client got data: this connection works."
+    )
 
 
 @with_ipvs

@@ -14,6 +14,7 @@ from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Protocol, Se
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import DUMP_SEQUENCE
 from lvskeeper.kernel.ipvs.proc import has_several_clients
+from lvskeeper.kernel.network.reverse_path import ReversePathWatch
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import Address
@@ -54,6 +55,8 @@ class ReplyWatch:
         """When a real server of each virtual server last replied."""
         self._silent: dict[Server, Found] = {}
         self._services: frozenset[str] = frozenset()
+        self._reverse_paths = ReversePathWatch()
+        self._filtered: Mapping[Address, str] = {}
 
     def follow(self, spec: DirectorSpec) -> None:
         """Watch the services of *spec* from now on."""
@@ -130,6 +133,8 @@ class ReplyWatch:
             for (key, name), found in self._detector.poll(now).items()
             if key in self._names
         }
+        self._reverse_paths.watch(server.address for _, server in self._silent)
+        self._filtered = self._reverse_paths.filtered()
         for place, found in self._silent.items():
             if place not in before:
                 name, what, new = self._names[place[0]], found.symptom.value, found.new
@@ -159,6 +164,10 @@ class ReplyWatch:
     def is_silent(self, name: str) -> bool:
         """Return whether no real server of the virtual server *name* replies to its clients."""
         return name in self._services
+
+    def filtered_on(self, server: Address) -> str:
+        """Return the interface whose ``rp_filter`` drops the packets of a silent *server*."""
+        return self._filtered.get(server, "")
 
     def silent(self, virtual: VirtualServerSpec) -> Mapping[DestKey, str]:
         """Return what happens to clients of each real server of *virtual* that does not reply."""

@@ -121,6 +121,7 @@ class SyncStatus(Component):
             errors=figures.errors,
             overruns=figures.overruns,
             ipvs=self._ipvs.running,
+            needs_conntrackd=exchange.spec.tracks,
         )
 
     @override

@@ -22,7 +22,7 @@ from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
-from lvskeeper.units import parse_address
+from lvskeeper.units import Address, parse_address
 
 KEY = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 80)
 ONE, TWO = (DestKey(parse_address(f"10.0.0.{number}"), 80) for number in (1, 2))
@@ -45,6 +45,12 @@ class Site:
         self.client = IpvsClient(self.kernel.socket, load=lambda: None, sysctls=frozenset)
         self.client.open()
         self.events: list[Event] = []
+        self.watched: list[Address] = []
+        paths = SimpleNamespace(
+            watch=lambda hosts: setattr(self, "watched", list(hosts)),
+            filtered=lambda: dict.fromkeys(self.watched, "eth1"),
+        )  # the real one would open sockets on this machine
+        monkeypatch.setattr(reply_watch, "ReversePathWatch", lambda: paths)
         self.watch = ReplyWatch(self.events.append)
         self.now = 100.0
         self.pace = 0.0
@@ -82,6 +88,7 @@ async def test_a_server_and_its_service_fall_silent_and_reply_again(
     assert await site.look() == ["real_server_silent"], "the other one serves"
     # The real server has the port of the service, so its configured port is 0.
     assert list(site.watch.silent(site.virtual)) == [DestKey(ONE.address, 0)]
+    assert [site.watch.filtered_on(server.address) for server in (ONE, TWO)] == ["eth1", ""]
     assert not site.watch.is_silent("web")
     for _ in range(2):
         site.count(ONE, 1, 2, 0, 2 * SYN, 0)
