@@ -236,8 +236,7 @@ def _briefly(other: InstanceView) -> str:
     return f": {other.master} is master" if other.master else ""
 
 
-def _backup_changes(instance: InstanceView, delay: float) -> Iterable[str]:
-    yield from _cures(instance)
+def _when_it_takes_over(instance: InstanceView, delay: float) -> Iterable[str]:
     if instance.restrained:
         yield "if that reason ends, or the master fails, it takes over"
     elif instance.moving and unheard_for(instance) is not None:
@@ -251,6 +250,11 @@ def _backup_changes(instance: InstanceView, delay: float) -> Iterable[str]:
             )
         else:
             yield f"it takes over in {left} unless a master advertises"
+
+
+def _backup_changes(instance: InstanceView, delay: float) -> Iterable[str]:
+    yield from _cures(instance)
+    yield from _when_it_takes_over(instance, delay)
     if instance.waits:
         yield f"no member of sync group {instance.group} receives adverts of a master"
     if instance.master and instance.priority <= instance.master_priority:

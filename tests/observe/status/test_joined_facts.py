@@ -5,7 +5,9 @@ from msgspec.structs import replace
 from support.observe import problem_cases as made
 from support.observe.problem_cases import after, cases
 
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
+from lvskeeper.observe.status.explain_vrrp import explain_instance
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import verdict
 from lvskeeper.observe.views.director import ProblemView
@@ -39,6 +41,20 @@ def test_a_backup_may_be_without_a_master_during_an_election():
     unheard = cases()[Kind.MASTER_UNHEARD]
     assert kinds(made.with_instance(unheard, for_seconds=10.0)) == []
     assert kinds(made.with_instance(unheard, peers=(PeerView("192.0.2.9", 0, 5, 3.0),))) == []
+
+
+def test_a_backup_that_waits_for_its_addresses_is_promised_no_take_over():
+    waiting = made.with_instance(cases()[Kind.MASTER_UNHEARD], moving="it waits for 192.0.2.100")
+    changes = explain_instance(*waiting.router.instances, waiting.router).changes
+    assert not any("it takes over in" in change for change in changes)
+
+
+def test_a_server_whose_check_cannot_run_is_one_problem():
+    down = cases()[Kind.SERVER_DOWN]
+    (check,) = down.director.virtual_servers[0].servers[0].checks
+    unrun = made.with_server(down, checks=(replace(check, phase=Phase.INTERNAL.value),))
+    (problem,) = list_problems(unrun)
+    assert "cannot run" in problem.cause
 
 
 def test_a_second_owner_is_listed_while_this_one_has_yielded():
