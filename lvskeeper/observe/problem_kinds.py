@@ -167,9 +167,9 @@ class ProblemKind(_Facts, Enum):
         "No director has its addresses, so its clients get no answer.",
         "Repair the fault on one of the directors; `lvskeeper explain instance {}` there names it.",
     )
-    MASTER_UNHEARD = _Facts(
+    MASTER_UNKNOWN = _Facts(
         Cost.RISK,
-        "A backup has heard no master for 30 s, and does not take over.",
+        "A backup has had no master for 30 s, and does not take over.",
         "If another director serves them, one more fault can give two masters, or none.",
         "Give all directors the same virtual_router_id and addresses; "
         "`lvskeeper explain instance {}` says what this one waits for.",

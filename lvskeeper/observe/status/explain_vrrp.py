@@ -8,7 +8,7 @@ from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.handover_text import order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
-from lvskeeper.observe.status.masterless import unheard_for
+from lvskeeper.observe.status.masterless import masterless_for
 from lvskeeper.observe.status.text_resources import resource_reasons
 from lvskeeper.observe.status.text_table import count, format_age, in_words
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
@@ -239,7 +239,7 @@ def _briefly(other: InstanceView) -> str:
 def _when_it_takes_over(instance: InstanceView, delay: float) -> Iterable[str]:
     if instance.restrained:
         yield "if that reason ends, or the master fails, it takes over"
-    elif instance.moving and unheard_for(instance) is not None:
+    elif instance.moving and masterless_for(instance) is not None:
         yield "the other director gets the same file, or no longer has these addresses"
     elif instance.due is not None:
         left = format_age(max(0.0, instance.due - delay))

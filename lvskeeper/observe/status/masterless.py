@@ -5,26 +5,26 @@ from typing import Final
 from lvskeeper.observe.views.nodes import ClusterSummary
 from lvskeeper.observe.views.router import InstanceView
 
-UNHEARD_TIMEOUT: Final = 30.0
+ELECTION_TIMEOUT: Final = 30.0
 """Seconds after its master-down time in which a backup may still be waiting for a good reason."""
 
 
-def unheard_for(instance: InstanceView) -> float | None:
-    """Return for how long a backup has heard no master, if that is longer than any election."""
+def masterless_for(instance: InstanceView) -> float | None:
+    """Return for how long a backup has had no master, if that is longer than any election."""
     if instance.state != "BACKUP" or instance.for_seconds is None:
         return None
     seconds = min([instance.for_seconds, *(peer.age for peer in instance.peers)])
-    return seconds if seconds > instance.master_down + UNHEARD_TIMEOUT else None
+    return seconds if seconds > instance.master_down + ELECTION_TIMEOUT else None
 
 
-def nobody_for(instance: InstanceView, cluster: ClusterSummary | None) -> float | None:
+def all_unfit_for(instance: InstanceView, cluster: ClusterSummary | None) -> float | None:
     """Return for how long no joined director has been able to be master of *instance*.
 
     A peer that is silent or lacks the instance may have the addresses, so it proves nothing.
     """
     if cluster is None or not all(cluster.answers.values()) or instance.advertising:
         return None
-    own = instance.for_seconds if instance.state == "FAULT" else unheard_for(instance)
+    own = instance.for_seconds if instance.state == "FAULT" else masterless_for(instance)
     reports = [node.instances or {} for node in cluster.nodes if node.name != cluster.own]
     peers = [has[instance.name] for has in reports if instance.name in has]
     faulty = [peer.for_seconds for peer in peers if peer.state == "FAULT"]

@@ -20,7 +20,7 @@ from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.causes import causes, remedy
 from lvskeeper.observe.status.check_advice import check_advice
 from lvskeeper.observe.status.kernel_state import Misplaced, misplaced_addresses
-from lvskeeper.observe.status.masterless import nobody_for, unheard_for
+from lvskeeper.observe.status.masterless import all_unfit_for, masterless_for
 from lvskeeper.observe.status.override_text import in_words as override_in_words
 from lvskeeper.observe.status.peers import peer_roles
 from lvskeeper.observe.status.state_age import virtual_age
@@ -213,11 +213,11 @@ def _of_addresses(found: Misplaced) -> ProblemEntry:
 
 def _of_election(instance: InstanceView, snapshot: Snapshot) -> Iterator[ProblemEntry]:
     name, who = instance.name, f"instance {instance.name}"
-    if (lasted := nobody_for(instance, snapshot.cluster)) is not None:
+    if (lasted := all_unfit_for(instance, snapshot.cluster)) is not None:
         yield ProblemEntry(Kind.NO_MASTER, name, f"no director is master of {who}", "", lasted)
-    elif (lasted := unheard_for(instance)) is not None and not instance.lacks_adverts:
-        text = f"{who} is BACKUP, but hears no master with virtual_router_id {instance.vrid}"
-        yield ProblemEntry(Kind.MASTER_UNHEARD, name, text, instance.moving, lasted)
+    elif (lasted := masterless_for(instance)) is not None and not instance.lacks_adverts:
+        text = f"{who} is BACKUP, but gets no adverts with virtual_router_id {instance.vrid}"
+        yield ProblemEntry(Kind.MASTER_UNKNOWN, name, text, instance.moving, lasted)
     if instance.held and any(peer.address == instance.source for peer in instance.advertising):
         text = f"{who} receives adverts from its own address {instance.source}"
         yield ProblemEntry(Kind.OWN_ADVERTS_ARRIVE, name, text)

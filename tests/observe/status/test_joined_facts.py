@@ -38,13 +38,13 @@ def test_so_does_a_silent_director_or_a_master_that_is_not_joined():
 
 
 def test_a_backup_may_be_without_a_master_during_an_election():
-    unheard = cases()[Kind.MASTER_UNHEARD]
+    unheard = cases()[Kind.MASTER_UNKNOWN]
     assert kinds(made.with_instance(unheard, for_seconds=10.0)) == []
     assert kinds(made.with_instance(unheard, peers=(PeerView("192.0.2.9", 0, 5, 3.0),))) == []
 
 
 def test_a_backup_that_waits_for_its_addresses_is_promised_no_take_over():
-    waiting = made.with_instance(cases()[Kind.MASTER_UNHEARD], moving="it waits for 192.0.2.100")
+    waiting = made.with_instance(cases()[Kind.MASTER_UNKNOWN], moving="it waits for 192.0.2.100")
     changes = explain_instance(*waiting.router.instances, waiting.router).changes
     assert not any("it takes over in" in change for change in changes)
 

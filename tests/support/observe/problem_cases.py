@@ -174,7 +174,7 @@ def cases():
             master, peers=(PeerView(master.router.instances[0].source, 150, 9, 0.1),)
         ),
         Kind.NO_MASTER: with_peer(after(link_fails), "FAULT", faults=("script failed (chk)",)),
-        Kind.MASTER_UNHEARD: with_instance(backup, master="", peers=(), for_seconds=60.0),
+        Kind.MASTER_UNKNOWN: with_instance(backup, master="", peers=(), for_seconds=60.0),
         Kind.FAST_FAILOVER_OFF: with_instance(backup, fast=False),
         Kind.CHECK_CANNOT_RUN: with_router(master, refusals=refusal(Kind.CHECK_CANNOT_RUN)),
         Kind.FIFO_FAILS: with_router(master, refusals=refusal(Kind.FIFO_FAILS)),

@@ -46,7 +46,7 @@ ON_DIRECTOR: Final = ProblemView.of(
 
 @final
 class _Question(NamedTuple):
-    ask: Callable[[], Awaitable[Mismatch | None]]
+    run: Callable[[], Awaitable[Mismatch | None]]
     check: CheckSpec | None = None
     """The check whose result has raised it; ``None`` if clients bring the server a header."""
 
@@ -83,6 +83,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         super().__init__(director)
         self._blocked = blocked
         self._servers: dict[DestKey, bool] = {}
+        self._wanted: dict[DestKey, bool] = {}
+        """The servers of the latest configuration; during a reload, the old ones get headers too."""
         self._questions: dict[DestKey, _Question] = {}
         self._probe_wanted = asyncio.Event()
         self._recheck_at = 0.0
@@ -91,7 +93,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
     @override
     async def before_table(self, spec: DirectorSpec) -> None:
         """Send headers to the servers of *spec* too."""
-        await self._send_to(self._servers | header_servers(spec), spec)
+        self._wanted = header_servers(spec)
+        await self._send_to(self._servers | self._wanted, spec)
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -114,10 +117,12 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
 
         def applies(key: DestKey, question: _Question) -> bool:
             if question.check is None:
-                return self._servers.get(key, False)
+                return self._wanted.get(key, False)
             return question.check in checks
 
-        self._questions = {key: ask for key, ask in self._questions.items() if applies(key, ask)}
+        self._questions = {
+            key: question for key, question in self._questions.items() if applies(key, question)
+        }
         self._mismatches = {
             key: found for key, found in self._mismatches.items() if applies(key, found[1])
         }
@@ -204,12 +209,12 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                 # Trust the check's own setting, because the list of servers may be stale during a
                 # reload.
                 if effect.check.proxy_header:
-                    check = None if self._servers.get(key) else effect.check
+                    check = None if self._wanted.get(key) else effect.check
                     self._probe(key, _Question(partial(refuses_header, key), check))
                 elif isinstance(effect, ServerDown):
-                    own = effect.key in {key, key._replace(port=0)} and not self._servers.get(key)
-                    ask = partial(misses_header, effect.check, of_clients=own)
-                    self._probe(key, _Question(ask, effect.check))
+                    own = effect.key in {key, key._replace(port=0)} and not self._wanted.get(key)
+                    run = partial(misses_header, effect.check, of_clients=own)
+                    self._probe(key, _Question(run, effect.check))
 
     def _probe(self, server: DestKey, question: _Question) -> None:
         self._questions[server] = question
@@ -219,12 +224,12 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         """Probe the queued servers, and report each mismatch once until it changes or ends."""
         self._probe_wanted.clear()
         while group := list(self._questions)[:MAX_CONCURRENT_PROBES]:
-            asked, spec = [self._questions.pop(key) for key in group], self._director.spec
+            questions, spec = [self._questions.pop(key) for key in group], self._director.spec
             try:
-                found = await asyncio.gather(*(question.ask() for question in asked))
+                found = await asyncio.gather(*(question.run() for question in questions))
             except OSError:
                 continue  # the server is probed again when its state next changes
-            for key, question, new in zip(group, asked, found, strict=True):
+            for key, question, new in zip(group, questions, found, strict=True):
                 old = self._mismatches.pop(key, None)
                 if new is not None:
                     self._mismatches[key] = new, question
