@@ -41,13 +41,13 @@ def _visit(
     routers = [instance.router for instance in instances]
     claimed = {vip for instance in instances for vip in instance.listed}
     of_routers = {vip for router in routers for vip in router.addresses}
-    asked = claimed.union(*(router.excluded for router in routers)) & of_routers
+    wanted = claimed.union(*(router.excluded for router in routers)) & of_routers
     # A VIP that this machine has on a link is not the other master's alone.
-    asked -= {vip for vip, name in network.placed() if name != "lo"}
-    asked -= {place.address for place in needs.lips}
+    wanted -= {vip for vip, name in network.placed() if name != "lo"}
+    wanted -= {place.address for place in needs.lips}
     links: defaultdict[str, list[Address]] = defaultdict(list)
     for place in dict.fromkeys(needs.probes):
-        if place.address in asked and place.device in network.links and place.device != "lo":
+        if place.address in wanted and place.device in network.links and place.device != "lo":
             links[place.device].append(place.address)
     for link, vips in links.items():
         own = master if link == device else NO_ADDRESS
@@ -56,14 +56,16 @@ def _visit(
             for present in network.addresses
             if present.index == network.links[link].index and present.address not in of_routers
         ]
-        networks = [ip_network((it.address, it.prefix), strict=False) for it in sources]
+        networks = [ip_network((entry.address, entry.prefix), strict=False) for entry in sources]
         near = [vip for vip in vips if any(ip_address(vip) in known for known in networks)]
-        source = next((it.address for it in sources if len(it.address) == 4), NO_ADDRESS)
+        source = next((entry.address for entry in sources if len(entry.address) == 4), NO_ADDRESS)
         found = find_answering(link, [*vips, *filter(None, [own])], source)
         lost = [vip for vip in near if vip not in found]
         if lost:
             is_claimed = not claimed.isdisjoint(lost)
-            yield of_neighbours(link, lost, master, is_heard=own in found, is_claimed=is_claimed)
+            yield of_neighbours(
+                link, lost, master, finds_master=own in found, is_claimed=is_claimed
+            )
         if rest := [vip for vip in vips if vip not in lost]:
             accepting = {vip for router in routers if router.accepts for vip in router.addresses}
             yield from _connect(needs, link, master, rest, found=found, accepting=accepting)
@@ -106,8 +108,8 @@ def _connect(
     limit = MAX_REQUESTS // len(ports)
     yield from sampled(TOPIC, limit, len(targets), "VIPs with connections")
     every_vip, targets = {place.address for place in needs.vips}, targets[:limit]
-    replies = asyncio.run(_ask(link, [master, *targets], ports))
-    is_elsewhere = not {it.address for it in listeners}.isdisjoint(every_vip - {*targets})
+    replies = asyncio.run(_knock_at_all(link, [master, *targets], ports))
+    is_elsewhere = not {entry.address for entry in listeners}.isdisjoint(every_vip - {*targets})
     has_other_use = is_elsewhere or bool(virtuals) or starts_programs(needs) or is_gateway(targets)
     visit = Visit(
         master,
@@ -132,7 +134,7 @@ def _ports(needs: Needs, listeners: Collection[Listener]) -> list[Port]:
     return [port for port in ports if not port.is_udp or port.number == DNS]
 
 
-async def _ask(
+async def _knock_at_all(
     link: str, addresses: list[Address], ports: list[Port]
 ) -> Mapping[tuple[Address, Port], Reply]:
     requests = [(address, port) for address in addresses for port in ports]

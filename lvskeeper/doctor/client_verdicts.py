@@ -51,15 +51,15 @@ def names(addresses: Sequence[Address]) -> str:
 
 
 def of_neighbours(
-    link: str, lost: Sequence[Address], master: Address, *, is_heard: bool, is_claimed: bool
+    link: str, lost: Sequence[Address], master: Address, *, finds_master: bool, is_claimed: bool
 ) -> Finding:
     """Return that no machine answers for the *lost* VIPs.
 
-    *is_heard*: the master's own address does. *is_claimed*: its adverts list one of the VIPs.
+    *finds_master*: the master's own address does. *is_claimed*: its adverts list one of the VIPs.
     """
     protocol = "ARP" if len(lost[0]) == 4 else "neighbour discovery"
     text, own = f"no machine answers for {names(lost)} on {link}", format_address(master)
-    if not is_heard:
+    if not finds_master:
         return note(TOPIC, f"{text} by {protocol}; the master {own} cannot be compared there")
     return (problem if is_claimed else warning)(
         TOPIC,

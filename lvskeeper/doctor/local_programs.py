@@ -22,17 +22,17 @@ def local_programs(needs: Needs) -> Iterator[Finding]:
         return
     vips, found = [place.address for place in needs.vips], service_listeners(needs)
     # Name servers follow the machine's addresses by themselves.
-    bound = [it for it in found if it.address in vips and it.port.number != DNS]
-    if (fixed := next((it for it in bound if _to_bind(it.address)), None)) and (
+    bound = [entry for entry in found if entry.address in vips and entry.port.number != DNS]
+    if (fixed := next((entry for entry in bound if _to_bind(entry.address)), None)) and (
         not starts_programs(needs)
     ):
         text = f"a program listens on {_endpoint(fixed)}, and may not start on a backup"
         yield warning(TOPIC, f"{text}, which lacks that address", _to_bind(fixed.address))
-    ports = sorted({it.port for it in found if any(map(it.covers, vips))})
+    ports = sorted({entry.port for entry in found if any(map(entry.covers, vips))})
     where = in_words([*map(format_address, vips)])
     if ports:
         yield ok(TOPIC, f"programs listen for {where} at {in_words([*map(str, ports)])}")
-    yield from _elsewhere(needs, [it for it in found if it.port not in ports], found, vips)
+    yield from _elsewhere(needs, [entry for entry in found if entry.port not in ports], found, vips)
     if not ports:
         yield _none(needs, found, vips[0], where)
 
@@ -42,7 +42,7 @@ def _elsewhere(
 ) -> Iterator[Finding]:
     """Yield the sockets *apart* from the VIPs; only a master shows whether that stays so."""
     checked = {port for port in checked_ports(needs) if not is_admin_port(port, vips, found)}
-    apart.sort(key=lambda it: (it.port not in checked, ip_address(it.address).is_loopback))
+    apart.sort(key=lambda entry: (entry.port not in checked, ip_address(entry.address).is_loopback))
     if names := [*dict.fromkeys(map(_endpoint, apart))]:
         text = f"clients of the VIPs do not reach {in_words(names)}"
         if apart[0].port in checked:
@@ -56,10 +56,11 @@ def _none(needs: Needs, found: Collection[Listener], vip: Address, where: str) -
     text = f"no program listens at {where}"
     # A program that runs has bound what it wanted, so the sysctl would not change it.
     if checked := checked_ports(needs):
-        runs = any(it.port in checked for it in found)
+        runs = any(entry.port in checked for entry in found)
     else:
         runs = any(
-            not (it.port.number == DNS and ip_address(it.address).is_loopback) for it in found
+            not (entry.port.number == DNS and ip_address(entry.address).is_loopback)
+            for entry in found
         )
     accepts = any(router.accepts for router in needs.routers)
     if runs or not accepts or starts_programs(needs) or not (command := _to_bind(vip)):

@@ -68,17 +68,16 @@ class Pair:
 
     def reply(self, sock):
         """Send each datagram back, from the address that the kernel chooses."""
-        end = threading.Event()
+        ended, end = map(self.stack.enter_context, socket.socketpair())
 
         def serve():
-            while not end.is_set():
-                if select.select([sock], [], [], 0.05)[0]:
-                    sock.sendto(*sock.recvfrom(512))
+            while ended not in select.select([sock, ended], [], [])[0]:
+                sock.sendto(*sock.recvfrom(512))
 
         thread = threading.Thread(target=serve)
         thread.start()
         self.stack.callback(thread.join)
-        self.stack.callback(end.set)
+        self.stack.callback(end.close)
 
     def drop(self, family, hook, rule):
         chain = f"chain c {{ type filter hook {hook} priority 0; {rule} drop; }}"
@@ -175,6 +174,15 @@ def test_a_name_server_fails_beside_a_web_page_that_works(pair, address, grade, 
     web, dns = pair.ask()
     assert (web.verdict, dns.verdict) == (Grade.OK, grade)
     assert words in dns.text
+
+
+def test_a_name_server_at_an_ipv6_vip_refuses_or_answers(pair):
+    pair.hold(VIP6)
+    pair.bind(pair.backup, "::", 53, socket.SOCK_DGRAM)
+    (found,) = pair.ask(instance(vips=[VIP6]), THERE_LINK)
+    assert (found.verdict, f"refuses at {VIP6}" in found.text) == (Grade.WARNING, True)
+    pair.reply(pair.bind(pair.master, VIP6, 53, socket.SOCK_DGRAM))
+    assert grades(pair.ask(instance(vips=[VIP6]), THERE_LINK)) == [Grade.OK]
 
 
 def test_an_answer_of_the_backup_itself_is_not_called_ok(pair):

@@ -48,7 +48,7 @@ def find_holders(
     an interface without MAC addresses. Raises :class:`OperatorError`.
     """
     found: dict[Address, set[str]] = {address: set() for address in addresses}
-    for address, holder in _ask(device, addresses, seconds, skips_own=True):
+    for address, holder in _request(device, addresses, seconds, skips_own=True):
         found[address].add(holder.hex(":"))
     return {address: frozenset(holders) for address, holders in found.items()}
 
@@ -62,14 +62,14 @@ def find_answering(device: str, addresses: Collection[Address], source: Address)
     missing = set(addresses)
     for _ in range(CLIENT_TRIES):
         if missing:
-            for address, _holder in _ask(device, {*missing}, CLIENT_INTERVAL, source):
+            for address, _holder in _request(device, {*missing}, CLIENT_INTERVAL, source):
                 missing.discard(address)
                 if not missing:
                     break
     return set(addresses) - missing
 
 
-def _ask(
+def _request(
     device: str,
     addresses: Collection[Address],
     seconds: float,
@@ -78,7 +78,7 @@ def _ask(
     skips_own: bool = False,
 ) -> Iterator[tuple[Address, bytes]]:
     """Ask once for each of *addresses*, and yield the answers with their MAC addresses."""
-    asked = set(addresses)
+    wanted = set(addresses)
     try:
         with contextlib.ExitStack() as opened:
             arp = opened.enter_context(_arp_socket(device))
@@ -92,11 +92,11 @@ def _ask(
                 readers[icmp.fileno()] = icmp, _read_advertisement
                 for address in six:
                     icmp.sendto(solicitation(address, mac), (solicited_node(address), 0))
-            for address in asked - set(six):
+            for address in wanted - set(six):
                 arp.send(arp_request(address, mac, source))
             own = _own_macs(arp) if skips_own else frozenset()
             for address, holder in _answers(readers, seconds):
-                if address in asked and holder not in own:
+                if address in wanted and holder not in own:
                     yield address, holder
     except OSError as error:
         raise OperatorError(
