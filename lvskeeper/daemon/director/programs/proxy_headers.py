@@ -83,8 +83,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         super().__init__(director)
         self._blocked = blocked
         self._servers: dict[DestKey, bool] = {}
-        self._wanted: dict[DestKey, bool] = {}
-        """The servers of the latest configuration; during a reload, the old ones get headers too."""
+        self._configured: dict[DestKey, bool] = {}
+        """The servers of the latest file; during a reload, the old ones get headers too."""
         self._questions: dict[DestKey, _Question] = {}
         self._probe_wanted = asyncio.Event()
         self._recheck_at = 0.0
@@ -93,8 +93,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
     @override
     async def before_table(self, spec: DirectorSpec) -> None:
         """Send headers to the servers of *spec* too."""
-        self._wanted = header_servers(spec)
-        await self._send_to(self._servers | self._wanted, spec)
+        self._configured = header_servers(spec)
+        await self._send_to(self._servers | self._configured, spec)
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -117,7 +117,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
 
         def applies(key: DestKey, question: _Question) -> bool:
             if question.check is None:
-                return self._wanted.get(key, False)
+                return self._configured.get(key, False)
             return question.check in checks
 
         self._questions = {
@@ -209,10 +209,12 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                 # Trust the check's own setting, because the list of servers may be stale during a
                 # reload.
                 if effect.check.proxy_header:
-                    check = None if self._wanted.get(key) else effect.check
+                    check = None if self._configured.get(key) else effect.check
                     self._probe(key, _Question(partial(refuses_header, key), check))
                 elif isinstance(effect, ServerDown):
-                    own = effect.key in {key, key._replace(port=0)} and not self._wanted.get(key)
+                    own = effect.key in {key, key._replace(port=0)} and not self._configured.get(
+                        key
+                    )
                     run = partial(misses_header, effect.check, of_clients=own)
                     self._probe(key, _Question(run, effect.check))
 
