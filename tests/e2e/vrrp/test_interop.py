@@ -32,7 +32,7 @@ HIGHER4: Final = parse_address("192.0.2.11")
 """An address for lvskeeper that is higher than keepalived's."""
 
 B, M = State.BACKUP, State.MASTER
-PREEMPTED: Final = [(B, "START"), (M, "SILENCE")]
+PREEMPTED: Final = [(B, "START"), (M, "PREEMPTION")]
 
 
 def lvskeeper_is_stronger(folder: Path) -> None:

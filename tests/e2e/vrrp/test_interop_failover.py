@@ -53,7 +53,7 @@ def we_are_killed(folder: Path) -> None:
             for vip in duel.vips:
                 assert f"{format_address(vip)}/" in released.fields["addresses"]
             assert released.at < pair.events(duel, "vrrp_state_changed")[0].at
-            assert pair.states(duel) == [(B, "START"), (M, "SILENCE")]
+            assert pair.states(duel) == [(B, "START"), (M, "PREEMPTION")]
 
 
 def links_go_down(folder: Path) -> None:
@@ -79,7 +79,7 @@ def links_go_down(folder: Path) -> None:
         pair.expect_master(OWN, *mine)
         pair.expect_master(THEIRS, weaker)
         for duel in mine:
-            states = [(F, "FAULT"), (B, "HEALED"), (M, "SILENCE")]
+            states = [(F, "FAULT"), (B, "HEALED"), (M, "PREEMPTION")]
             assert pair.states(duel, since=since) == states
         _their_link_goes_down(pair, weaker)
 
@@ -139,7 +139,7 @@ def scripts_fail(folder: Path) -> None:
         (folder / "theirs-are-fit").unlink()
         pair.expect_addresses(OWN)
         pair.wait_for_lvskeeper(their_lower, M)
-        assert pair.states(their_lower)[-1] == (M, "SILENCE")
+        assert pair.states(their_lower)[-1] == (M, "PREEMPTION")
         (folder / "theirs-are-fit").touch()
         pair.expect_master(THEIRS, *others)
         for duel in others:
