@@ -246,6 +246,7 @@ def _of_unchecked(problem: ProblemEntry, snapshot: Snapshot) -> ProblemEntry:
     for instance in snapshot.router.instances if snapshot.router else ():
         for track in (track for track in instance.tracks if track.name == name):
             names.append(instance.name)
+            problem = replace(problem, remedy=check_advice(track.diagnosis))
             if name in instance.lowered_by:
                 results.append(f"{instance.name} has priority {instance.priority}")
             elif track.well is False and _is_only_unchecked(instance):

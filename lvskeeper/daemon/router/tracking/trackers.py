@@ -15,7 +15,6 @@ from lvskeeper.daemon.tracking.scripts import TrackedScripts
 from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.status.check_advice import check_advice
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import TrackView
 from lvskeeper.typing_compat import override
@@ -64,9 +63,8 @@ class Trackers(Component):
     @override
     def problems(self) -> Iterator[ProblemView]:
         for name, reason in self._client.unrun.items():
-            advice = check_advice(self._client.diagnoses.get(name))
             text = f"{name} cannot run: {reason}"
-            yield ProblemView.of(ProblemKind.CHECK_CANNOT_RUN, text, advice, name)
+            yield ProblemView.of(ProblemKind.CHECK_CANNOT_RUN, text, part=name)
 
     @override
     def describe_track(self, track: TrackId, view: TrackView) -> TrackView:
