@@ -8,6 +8,7 @@ from lvskeeper.core.health.spec import CheckSpec
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.programs.proxy_headers import header_servers
 from lvskeeper.doctor.findings import Finding, Needs, problem, sampled
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MAX_SERVERS: Final = 200
@@ -31,7 +32,8 @@ def proxy_servers(needs: Needs) -> Iterator[Finding]:
     if sending:  # a file without the keyword gets no line about it
         yield from sampled(_PART, MAX_SERVERS, len(checks), "checks without the header")
     for server, found in asyncio.run(_examine(sending[:MAX_SERVERS], checks[:MAX_SERVERS])).items():
-        yield problem(_PART, f"{server}: {found.text}", f"({found.hint})")
+        finding = problem(_PART, f"{server}: {found.text}", f"({found.hint})")
+        yield finding.about(ProblemKind.PROXY_MISMATCH, str(server))
 
 
 async def _examine(

@@ -12,6 +12,7 @@ from lvskeeper.core.snmp.session import Session
 from lvskeeper.daemon.snmp.master_socket import SOCKET_TIMEOUT, connect
 from lvskeeper.doctor.findings import Finding, ok, problem
 from lvskeeper.observe.events.notify import SnmpFailed
+from lvskeeper.observe.problem_kinds import ProblemKind
 
 
 def snmpd(socket: str, user: str) -> Iterator[Finding]:
@@ -32,10 +33,11 @@ def snmpd(socket: str, user: str) -> Iterator[Finding]:
             "SNMP", f"snmpd does not let {user or 'this user'} use {socket}",
             "(add `agentXPerms 0660 0755 root lvskeeper` to snmpd.conf, restart snmpd, and "
             "`chmod 755` the folder of the socket)",
-        )  # fmt: skip
+        ).about(ProblemKind.SNMP_FAILS, "")  # fmt: skip
     except (OSError, InvalidMessageError) as error:
         reason = getattr(error, "strerror", None) or error
-        yield problem("SNMP", f"no snmpd answers at {socket}: {reason}", f"({SnmpFailed.CURE})")
+        found = problem("SNMP", f"no snmpd answers at {socket}: {reason}", f"({SnmpFailed.CURE})")
+        yield found.about(ProblemKind.SNMP_FAILS, "")
     else:
         yield ok("SNMP", f"snmpd accepts sub-agents at {socket}")
 
