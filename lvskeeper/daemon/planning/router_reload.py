@@ -37,13 +37,13 @@ _SETTINGS: Final[dict[str, Meaning]] = {
     "scheduling": ("how the router is scheduled", Effect.NOTHING),
     "sync_instance": ("the instance that connection sync follows", Effect.NOTHING),
     "watch": ("watch_links", Effect.IN_PLACE),
+    "has_virtual_servers": ("whether the VIPs are for virtual servers", Effect.NOTHING),
     "hold": ("hold of state_sync", Effect.IN_PLACE),
 }
 _PARTS: Final = frozenset(
     {
         "instances", "groups", "scripts", "checks", "files", "processes", "static_addresses",
         "static_routes", "static_policies", "bfd_sessions", "resources", "stop_time",
-        "has_virtual_servers",
     }
 )  # fmt: skip
 _SPEC: Final[dict[str, Meaning]] = {
