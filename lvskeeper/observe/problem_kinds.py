@@ -143,7 +143,7 @@ class ProblemKind(_Facts, Enum):
     )
     VIP_NOT_SERVED = _Facts(
         Cost.OUTAGE,
-        "A tracked check passes at a loopback address, and its service fails at the VIP.",
+        "A program of the master listens, or passes its check, and serves no client at the VIP.",
         "Clients get no answer, and the addresses stay here.",
         "Let the program listen on all addresses, and reply from the address that was asked.",
     )

@@ -104,6 +104,11 @@ class InstanceConfig(Struct, frozen=True):
     notifies: Notifies = field(default_factory=Notifies)
 
     @property
+    def drops_packets(self) -> bool:
+        """Whether no packet for its addresses reaches a program; their owner accepts them all."""
+        return not self.accept and not self.spec.owner
+
+    @property
     def virtual_macs(self) -> frozenset[str]:
         """The devices whose MAC address the peers have too; an ipvlan has the machine's own."""
         devices = (self.vmac, *(vmac for _, vmac in self.address_vmacs))

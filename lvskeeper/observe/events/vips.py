@@ -190,15 +190,14 @@ class VipRefused(Event, frozen=True):
 
 @final
 class VipNotServed(Event, frozen=True):
-    """A tracked check passes at a loopback address, but its service fails at the master's VIP."""
+    """A program of the master serves no client at the VIP, and no tracker notices that."""
 
     NAME: ClassVar = "vip_not_served"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.VIP_NOT_SERVED,)
     CURE: ClassVar = "Follow the instruction in `hint`."
     instance: Annotated[str, "name of the instance"]
-    track: Annotated[str, "the check"]
-    reason: Annotated[str, "the probe of the VIP, and how it has failed"]
+    reason: Annotated[str, "what passes on this machine, and what happens at the VIP"]
     hint: Annotated[str, "what to do"]
 
 

@@ -90,7 +90,7 @@ def test_the_guide_with_an_unbound_that_does_not_serve_the_vip(one, tmp_path, li
     assert 'kind="vip_not_served"' in one.command("metrics")
     assert not one.daemon.events("vrrp_state_changed", "vrrp_impaired", since=mark)
     if line:
-        one.daemon.wait_for("vip_not_served", track="check dns")
+        one.daemon.wait_for("vip_not_served", instance="dns")
     unbound.kill()
     unbound.wait()
     one.program.start()
@@ -127,14 +127,29 @@ def test_a_port_that_has_gone_is_a_problem_until_a_reload(one):
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("case", "expected"),
-    [("loopback", ["vip_not_served"]), ("admin port", []), ("gateway", []), ("no_accept", [])],
+    [("loopback", ["vip_not_served"]), ("admin port", []), ("gateway", [])],
 )
 def test_a_port_at_loopback_is_wrong_only_if_the_vip_is_meant_for_it(one, case, expected):
     haproxy(one, "127.0.0.1:80", *[":8080"] * (case == "admin port"))
     set_sysctls(one.host.name, {"ipv4/ip_forward": str(int(case == "gateway"))})
-    start(one, WEB.replace("interface", "no_accept\ninterface") if case == "no_accept" else WEB)
+    start(one, WEB)
     wait_for_the_first_probe(one)
     assert [kind for kind in kinds(one) if kind.startswith("vip_")] == expected
+
+
+def test_vrrp_strict_is_a_problem_beside_a_program_unless_the_machine_forwards(one):
+    haproxy(one, ":80")
+    set_sysctls(one.host.name, {"ipv4/ip_forward": "0"})
+    start(one, "global_defs {\nvrrp_strict\n}\n" + WEB)
+    one.says(f"vrrp_strict or no_accept drops the clients of TCP port 80 at {VIP}")
+    assert RECIPES["haproxy"].ask(one.client) is None
+    set_sysctls(one.host.name, {"ipv4/ip_forward": "1"})
+    one.says("no problem")
+    set_sysctls(one.host.name, {"ipv4/ip_forward": "0"})
+    one.daemon.file.write_text(WEB)
+    one.daemon.wait_for("reload_applied", since=one.daemon.reload())
+    assert not kinds(one)
+    assert RECIPES["haproxy"].ask(one.client) is not None
 
 
 def test_a_failed_check_is_the_only_problem_of_its_stopped_program(one):

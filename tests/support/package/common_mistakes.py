@@ -83,7 +83,8 @@ MISTAKES = {
         "check", "who may not read it", machine="chmod 600 /etc/lvskeeper/lvskeeper.conf"
     ),
     "vrrp_strict from the sample file": suspected(
-        "vrrp_strict drops all packets", {"web_listen": "vrrp_strict\nweb_listen", PASSWORD: ""}
+        "vrrp_strict drops all packets", {"web_listen": "vrrp_strict\nweb_listen", PASSWORD: ""},
+        kind="vip_not_served", shown="vrrp_strict or no_accept drops the clients of TCP port 80",
     ),
     "a tracked script that is not defined": in_the_file(
         "'alvie' is not defined", {"        alive": "alvie"}, failure=BREAK,

@@ -94,10 +94,7 @@ class VipFirewallManager(Component):
 def blocked_by(spec: RouterSpec) -> tuple[list[HeldAddress], list[str]]:
     """Return the addresses that must not answer, and the VMACs that must not send IGMP or MLD."""
     blocked = [
-        held
-        for config in spec.instances
-        if not config.accept and not config.spec.owner
-        for held in config.addresses
+        held for config in spec.instances if config.drops_packets for held in config.addresses
     ]
     vmacs = [
         config.vmac.name

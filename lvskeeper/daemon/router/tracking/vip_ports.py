@@ -71,6 +71,9 @@ class VipPorts(Component):
         self._ports: Final = ServedPorts()
         self._watched: list[InstanceRuntime] = []
         """The instances whose VIPs are meant for the programs of this machine."""
+        self._dropping: list[InstanceRuntime] = []
+        """The others, with ``no_accept`` or ``vrrp_strict``."""
+        self._dropped: list[VipNotServed] = []
         self._checked: dict[str, _Checked] = {}
         self._vips: dict[Address, InstanceRuntime] = {}
         """The VIPs of their masters."""
@@ -82,7 +85,8 @@ class VipPorts(Component):
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
         runtimes = () if spec.has_virtual_servers else self._instances.runtimes.values()
-        self._watched = [runtime for runtime in runtimes if runtime.config.accept]
+        self._watched = [runtime for runtime in runtimes if not runtime.config.drops_packets]
+        self._dropping = [runtime for runtime in runtimes if runtime.config.drops_packets]
         old, self._checked = self._checked, {check.name: _Checked(check) for check in spec.checks}
         for name, checked in self._checked.items():
             checked.failures = old[name].failures if name in old else {}
@@ -123,8 +127,7 @@ class VipPorts(Component):
         for event in self._findings():
             name = event.instance
             if isinstance(event, VipNotServed):
-                text = f"{event.track} passes on this machine, but not at the VIP: {event.reason}"
-                kind, hint = ProblemKind.VIP_NOT_SERVED, event.hint
+                kind, text, hint = ProblemKind.VIP_NOT_SERVED, event.reason, event.hint
             else:
                 text = f"nothing listens on {event.port} at {event.address} any more"
                 kind, hint = ProblemKind.VIP_PORT_GONE, ""
@@ -135,7 +138,9 @@ class VipPorts(Component):
         self._read_at = now
         masters = (runtime for runtime in self._watched if self._instances.is_master(runtime.key))
         self._vips = {vip: runtime for runtime in masters for vip in _vips_of(runtime)}
-        present = listeners() if self._vips else set()
+        dropping = [runtime for runtime in self._dropping if self._instances.is_master(runtime.key)]
+        present = listeners() if self._vips or dropping else set()
+        self._dropped = [*filter(None, (_dropped(runtime, present) for runtime in dropping))]
         self._gone = self._ports.gone(present, self._vips, now)
         for checked in self._checked.values():
             questions = dict.fromkeys(self._questions(checked, present))
@@ -165,9 +170,8 @@ class VipPorts(Component):
 
     def _is_gateway(self, vip: Address) -> bool:
         """Return whether this machine routes between networks, so that no program needs *vip*."""
-        name = "net/ipv4/ip_forward" if len(vip) == 4 else "net/ipv6/conf/all/forwarding"
         used = {runtime.key.interface for runtime in self._instances.runtimes.values()}
-        return bool(read_number(name)) and len(used | self._links.networks()) > 1
+        return _forwards(vip) and len(used | self._links.networks()) > 1
 
     def _probe(self, checked: _Checked) -> None:
         if checked.questions:
@@ -185,14 +189,15 @@ class VipPorts(Component):
         self._read_at = -inf  # the check itself may have failed meanwhile
 
     def _findings(self) -> Iterator[VipNotServed | VipPortGone]:
+        yield from self._dropped
         explained = set()
         for name, checked in self._checked.items():
             for question, reason in checked.failures.items():
                 port, address = _port_of(question.probe), format_address(question.vip)
                 explained.add(port.number)
                 hint = vip_advice(port, address, is_listening=question.is_listening)
-                instance = self._vips[question.vip].name
-                yield VipNotServed(instance, f"check {name}", reason, hint)
+                text = f"check {name} passes on this machine, but not at the VIP: {reason}"
+                yield VipNotServed(self._vips[question.vip].name, text, hint)
         for port, vip in self._gone.items():
             if port.number not in explained and self._is_well(self._vips[vip]):
                 yield VipPortGone(self._vips[vip].name, str(port), format_address(vip))
@@ -207,6 +212,22 @@ class VipPorts(Component):
 
 def _vips_of(runtime: InstanceRuntime) -> Iterator[Address]:
     return (held.address for held in runtime.config.addresses if not is_link_local(held.address))
+
+
+def _forwards(vip: Address) -> bool:
+    name = "net/ipv4/ip_forward" if len(vip) == 4 else "net/ipv6/conf/all/forwarding"
+    return bool(read_number(name))
+
+
+def _dropped(master: InstanceRuntime, present: Collection[Listener]) -> VipNotServed | None:
+    """Return a program at a VIP that neither accepts packets nor is a gateway, so has no use."""
+    for vip in _vips_of(master):
+        ports = [found.port for found in present if found.covers(vip)]
+        port = min((port for port in ports if port.may_serve_clients), default=None)
+        if port is not None and not _forwards(vip):
+            text = f"vrrp_strict or no_accept drops the clients of {port} at {format_address(vip)}"
+            return VipNotServed(master.name, text, "Remove that keyword, and reload.")
+    return None
 
 
 def _port_of(probe: CheckSpec) -> Port:
