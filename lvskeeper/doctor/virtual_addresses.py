@@ -309,7 +309,8 @@ def _several(
                 f"{format_address(address)} is on several hosts of {device}: "
                 f"{' and '.join([*who, *sorted(others)])}",
                 "(if both are directors, they must accept each other's adverts; otherwise remove "
-                "it from the other machine)",
+                "it from the other machine. Two links of one machine also answer so, unless its "
+                "arp_ignore is 1)",
             )
 
 

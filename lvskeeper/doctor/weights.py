@@ -46,4 +46,5 @@ def _why_not(backup: InstanceView, track: TrackView) -> str:
     lowered = max(LOWEST, backup.master_priority - abs(track.weight))
     if lowered < backup.priority:
         return ""
-    return f"with the same weight it has priority {lowered} then, this backup {backup.priority}"
+    premise = f"if {backup.master_priority} is its healthy priority"
+    return f"{premise}, it has priority {lowered} then, this backup {backup.priority}"
