@@ -1,17 +1,22 @@
 """Check the firewalls of this machine: which rules stop clients, or the other directors."""
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Iterator
 from ipaddress import ip_address, ip_network
+from itertools import product
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.firewall.listing import FirewallTable
 from lvskeeper.core.firewall.peers import PeerFlow, stopping_rules
 from lvskeeper.core.ipvs.types import Protocol
+from lvskeeper.core.vrrp.served_ports import Port, is_admin_port
 from lvskeeper.daemon.control.peer_firewall import device_to, flows_of
 from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
+from lvskeeper.doctor.local_programs import checked_ports, service_listeners
+from lvskeeper.doctor.virtual_addresses import is_gateway
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
@@ -27,6 +32,7 @@ def firewalls(needs: Needs) -> Iterator[Finding]:
         tables = asyncio.run(read_firewalls())
         of_clients = _of_clients(needs, tables)
         of_peers = stopping_rules(tables, flows_of(needs.own_packets)) if tables else ()
+        of_programs = _of_programs(needs, tables)
         of_scrapes = stopping_rules(tables, _scrapes(needs)) if tables else ()
     except OperatorError as error:
         if error.status is not ExitStatus.UNSUPPORTED:
@@ -35,11 +41,11 @@ def firewalls(needs: Needs) -> Iterator[Finding]:
     for kind, rules in ((ProblemKind.FIREWALL, of_clients), (ProblemKind.PEER_FIREWALL, of_peers)):
         for rule in rules:
             yield problem("firewall", str(rule), rule.command).about(kind, rule.chain)
-    for rule in of_scrapes:  # the firewall may be narrower than web_allow on purpose
+    for rule in (*of_programs, *of_scrapes):  # the firewall may close these ports on purpose
         yield warning("firewall", str(rule), rule.command)
     if not tables:
         yield ok("firewall", "no rules of other programs")
-    elif not (of_clients or of_peers or of_scrapes):
+    elif not (of_clients or of_peers or of_programs or of_scrapes):
         names = ", ".join(f"{table.family} {table.name}" for table in tables)
         tested = ["clients"] * bool(needs.director) + ["other directors"] * bool(needs.own_packets)
         yield ok(
@@ -58,6 +64,27 @@ def _of_clients(needs: Needs, tables: tuple[FirewallTable, ...]) -> tuple[Blocki
         tracked = tracked or bool(needs.fullnat) or copies_nat(spec)
         tracked = tracked or needs_tracking(spec, tables, ways)
     return find_blocking(spec, tables, ways, tracked=tracked)
+
+
+def _of_programs(needs: Needs, tables: tuple[FirewallTable, ...]) -> tuple[BlockingRule, ...]:
+    """Return the rules that close the checked ports at the VIPs, or every port that listens."""
+    places = [place for place in needs.vips if place.device not in {"", "lo"}]
+    vips = [place.address for place in places]
+    if needs.director is not None or not tables or not vips or is_gateway(vips):
+        return ()
+    listeners = service_listeners(needs)
+    flows: defaultdict[Port, set[PeerFlow]] = defaultdict(set)
+    for found, place in product(listeners, places):
+        if found.covers(place.address):
+            protocol, size = Protocol.UDP if found.port.is_udp else Protocol.TCP, len(place.address)
+            flow = PeerFlow("clients", protocol, found.port.number, size, NO_ADDRESS, place.device)
+            flows[found.port].add(flow)
+    closed = [port for port in flows if all(stopping_rules(tables, [flow]) for flow in flows[port])]
+    checked = (port for port in checked_ports(needs) if not is_admin_port(port, vips, listeners))
+    needed = [port for port in checked if port in closed]
+    if not needed and len(closed) == len(flows):
+        needed = closed
+    return stopping_rules(tables, sorted(flow for port in needed for flow in flows[port]))
 
 
 def _scrapes(needs: Needs) -> Iterator[PeerFlow]:
