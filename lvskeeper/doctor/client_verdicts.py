@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, final
 
-from lvskeeper.core.vrrp.served_ports import DNS, Port
+from lvskeeper.core.vrrp.served_ports import DNS, Port, may_be_admin_port
 from lvskeeper.doctor.findings import Finding, note, ok, problem, warning
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.probes.knock import Outcome, Reply
@@ -85,7 +85,7 @@ def of_ports(visit: Visit) -> Iterator[Finding]:
         if Outcome.OTHER_SOURCE in (outcomes := visit.at_vips(port)):
             yield _other_source(visit, port)
         elif Outcome.ANSWERS not in outcomes:
-            yield _stop(visit, port, has_service=bool(served))
+            yield _stop(visit, port)
 
 
 def _other_source(visit: Visit, port: Port) -> Finding:
@@ -101,7 +101,7 @@ def _other_source(visit: Visit, port: Port) -> Finding:
     )
 
 
-def _stop(visit: Visit, port: Port, *, has_service: bool) -> Finding:
+def _stop(visit: Visit, port: Port) -> Finding:
     """Return the finding for a *port* that answers at no VIP."""
     outcomes, own = visit.at_vips(port), visit.at_master(port)
     is_refused = outcomes == {Outcome.REFUSES}
@@ -116,9 +116,14 @@ def _stop(visit: Visit, port: Port, *, has_service: bool) -> Finding:
         visit.at_master(other) not in _RESPONDS and visit.at_vips(other).isdisjoint(_RESPONDS)
         for other in visit.expected
     )
+    has_service = any(
+        may_be_admin_port(port, other) and Outcome.ANSWERS in visit.at_vips(other)
+        for other in visit.ports
+    )
     matters = visit.must_serve and (port.number == DNS or not (has_service or is_hidden))
     if matters and is_refused:
-        text = f"clients stop at the port, where no program listens: {text}"
+        other_cause = " or a firewall rejects" if own is Outcome.REFUSES else ""
+        text = f"clients stop at the port, where no program listens{other_cause}: {text}"
         if port in visit.checked:
             return problem(TOPIC, text, _LISTEN)
         if port in visit.expected or own is Outcome.ANSWERS:

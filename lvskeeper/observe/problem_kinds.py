@@ -150,9 +150,9 @@ class ProblemKind(_Facts, Enum):
     VIP_PORT_GONE = _Facts(
         Cost.OUTAGE,
         "A port that listened at the VIP has closed, and all trackers pass.",
-        "Its clients are refused, and the addresses stay here.",
-        "Start that program, and track it with a `vrrp_check`. If it is meant to be off, run "
-        "`lvskeeper reload`.",
+        "If it has clients, they are refused, and the addresses stay here.",
+        "Let that program run and listen on all addresses; a `vrrp_check` moves the VIP when it "
+        "stops. If the port is meant to be closed, run `lvskeeper reload`.",
     )
     OWN_ADVERTS_ARRIVE = _Facts(
         Cost.RISK,

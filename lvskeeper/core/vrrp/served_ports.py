@@ -16,8 +16,7 @@ MACHINE_PORTS: Final = frozenset({
 })  # fmt: skip
 """They serve the machine itself: SSH, DHCP, NTP, BFD, monitoring agents, lvskeeper and the like."""
 FIRST_DYNAMIC_PORT: Final = 32768
-FIRST_CALL_PORT: Final = 1024
-"""Above it, telephony and the like open UDP ports for as long as one call lasts."""
+FIRST_USER_PORT: Final = 1024
 START_DELAY: Final = 60.0
 """Seconds in which programs start or stop after a transition or a reload."""
 TRIAL_DELAY: Final = 600.0
@@ -33,6 +32,11 @@ class Port(NamedTuple):
 
     def __str__(self) -> str:
         return f"{'UDP' if self.is_udp else 'TCP'} port {self.number}"
+
+    @property
+    def is_well_known(self) -> bool:
+        """Whether it is the standard port of a protocol, such as 80."""
+        return self.number < FIRST_USER_PORT
 
     @property
     def may_serve_clients(self) -> bool:
@@ -59,10 +63,18 @@ def listens_at(port: Port, vip: Address, listeners: Iterable[Listener]) -> bool:
 
 def is_admin_port(port: Port, vips: Collection[Address], listeners: Iterable[Listener]) -> bool:
     """Return whether a checked *port* need not listen at the *vips*, because another one does."""
-    others = (found for found in listeners if found.port.number != port.number)
-    return port.number != DNS and any(
-        found.port.may_serve_clients and any(map(found.covers, vips)) for found in others
+    return any(
+        may_be_admin_port(port, found.port) and any(map(found.covers, vips)) for found in listeners
     )
+
+
+def may_be_admin_port(port: Port, service: Port) -> bool:
+    """Return whether *port* could serve only the operators of the program at *service*.
+
+    It is the other way round with port 80 beside a page of statistics at port 8404.
+    """
+    is_lesser = service.is_well_known or not port.is_well_known
+    return service.may_serve_clients and port.number not in {service.number, DNS} and is_lesser
 
 
 def vip_to_probe(
@@ -70,7 +82,7 @@ def vip_to_probe(
 ) -> Address | None:
     """Return at which of the *held* VIPs to try a *port* that passes a check at loopback.
 
-    *vips* are all that depend on that check; the service needs only one of them. A TCP socket
+    *vips* are all of one family that depend on that check; the service needs one. A TCP socket
     there is proof enough, but a UDP socket may reply from another address.
     """
     if any(listens_at(port, vip, listeners) for vip in vips):
@@ -101,8 +113,8 @@ class ServedPorts:
         first_delay, self._first_delay = self._first_delay, None
         for found in listeners - self._counts_from.keys():
             if _is_lasting(found.port):
-                delay = START_DELAY if any(found.address) else TRIAL_DELAY
-                self._counts_from[found] = now + (delay if first_delay is None else first_delay)
+                delay = _delay_of(found) if first_delay is None else first_delay
+                self._counts_from[found] = now + delay
         gone = {}
         for old in sorted(self._counts_from.keys() - listeners):
             covered = (vip for vip in vips if old.covers(vip))
@@ -115,4 +127,12 @@ class ServedPorts:
 
 
 def _is_lasting(port: Port) -> bool:
-    return port.may_serve_clients and not (port.is_udp and port.number >= FIRST_CALL_PORT)
+    # Telephony and the like open high UDP ports for as long as one call lasts.
+    return port.may_serve_clients and (port.is_well_known or not port.is_udp)
+
+
+def _delay_of(later: Listener) -> float:
+    """Return the seconds until a socket counts that a program has opened on a master."""
+    if not any(later.address):
+        return TRIAL_DELAY
+    return 0.0 if later.port.is_well_known else START_DELAY  # as of FTP, a high port may be brief

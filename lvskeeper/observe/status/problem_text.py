@@ -32,7 +32,8 @@ def verdict(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> str:
 
 def _verdict(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> Iterator[str]:
     outages = {problem.kind for problem in problems if problem.cost is Cost.OUTAGE}
-    if outages == {ProblemKind.UNHEALTHY_MASTER}:  # a tracker fails, which may be its own mistake
+    # A tracker may fail by its own mistake, and a port may have had no clients.
+    if outages and outages <= {ProblemKind.UNHEALTHY_MASTER, ProblemKind.VIP_PORT_GONE}:
         yield "clients may not be served"
     elif outages:
         yield "not all clients are served"

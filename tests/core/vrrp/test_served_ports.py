@@ -34,6 +34,9 @@ def sockets(text):
         ("80", "127.0.0.1:80 192.0.2.11:80", False),
         ("80", "", False),  # it has just stopped, which its check will find
         ("8404", "127.0.0.1:8404 0.0.0.0:80", False),
+        ("8404", "127.0.0.1:8404 0.0.0.0:5432", False),
+        ("80", "127.0.0.1:80 0.0.0.0:8404", True),
+        ("80", "127.0.0.1:80 0.0.0.0:443", False),
         ("8404", "127.0.0.1:8404 192.0.2.1:80", True),
         ("53/udp", "127.0.0.1:53/udp 0.0.0.0:80", True),
         ("53/udp", "0.0.0.0:53/udp", True),
@@ -74,7 +77,7 @@ def test_ports_of_the_machine_of_calls_and_of_other_addresses_may_close():
 
 @pytest.mark.parametrize(
     ("later", "needs", "after_reload"),
-    [("0.0.0.0:8000", TRIAL_DELAY, False), ("192.0.2.10:80", START_DELAY, False),
+    [("0.0.0.0:8000", TRIAL_DELAY, False), ("192.0.2.10:8080", START_DELAY, False),
      ("0.0.0.0:80", START_DELAY, True)],
 )  # fmt: skip
 def test_a_later_port_counts_once_it_has_lasted(later, needs, after_reload):
@@ -84,3 +87,9 @@ def test_a_later_port_counts_once_it_has_lasted(later, needs, after_reload):
             ports.restart(is_takeover=False)
         ports.gone(sockets(later), [VIP], 10)
         assert bool(ports.gone(set(), [VIP], 10 + lasted)) is counts
+
+
+def test_a_well_known_port_that_a_program_binds_to_the_vip_counts_at_once():
+    ports = taken_over("")
+    ports.gone(sockets("192.0.2.10:80"), [VIP], 10)
+    assert ports.gone(set(), [VIP], 11) == {port("80"): VIP}

@@ -1,6 +1,7 @@
 """A master says so if its checks pass and its VIP is not served, and keeps the VIP."""
 
 import contextlib
+import re
 import socket
 import subprocess
 import time
@@ -130,11 +131,36 @@ def test_a_port_that_has_gone_is_a_problem_until_a_reload(one):
     [("loopback", ["vip_not_served"]), ("admin port", []), ("gateway", [])],
 )
 def test_a_port_at_loopback_is_wrong_only_if_the_vip_is_meant_for_it(one, case, expected):
-    haproxy(one, "127.0.0.1:80", *[":8080"] * (case == "admin port"))
+    haproxy(one, "127.0.0.1:80", ":443" if case == "admin port" else ":8404")
     set_sysctls(one.host.name, {"ipv4/ip_forward": str(int(case == "gateway"))})
     start(one, WEB)
     wait_for_the_first_probe(one)
     assert [kind for kind in kinds(one) if kind.startswith("vip_")] == expected
+
+
+@pytest.mark.long
+def test_each_family_of_the_vips_needs_the_service(one):
+    haproxy(one, ":80")
+    start(
+        one,
+        WEB.replace("track_check", "virtual_ipaddress_excluded {\n2001:db8::10\n}\ntrack_check"),
+    )
+    one.says("but not at the VIP: TCP_CHECK [2001:db8::10]:80: connection refused")
+
+
+def test_doctor_names_a_firewall_that_closes_the_checked_port_to_all(one):
+    haproxy(one, ":80", ":8404")
+    one.daemon.file.write_text(WEB)
+    set_sysctls(one.host.name, {"ipv4/ip_forward": "0"})
+    admitted = "iif lo accept; ip protocol 112 accept; tcp dport 8404 accept;"
+    chain = f"type filter hook input priority 0; policy drop; {admitted}"
+    one.host.run(["nft", f"table ip own {{ chain in {{ {chain} }}; }}"])
+    doctor = ["doctor", "--listen", "0", "-f", str(one.daemon.file)]
+    said = one.command(*doctor)
+    assert re.search(r"warning +firewall .* drops the clients of TCP port 80 on eth0", said), said
+    one.host.run(["sh", "-c", re.search(r"-> (nft insert .*)", said)[1]])
+    assert RECIPES["haproxy"].ask(one.client, "192.0.2.1") is not None
+    assert re.search(r"^ok +firewall", one.command(*doctor), re.MULTILINE)
 
 
 def test_vrrp_strict_is_a_problem_beside_a_program_unless_the_machine_forwards(one):

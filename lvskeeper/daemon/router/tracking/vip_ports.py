@@ -6,6 +6,7 @@ This is the shell around :mod:`lvskeeper.core.vrrp.served_ports`. It reports, an
 from collections.abc import Collection, Iterator
 from functools import partial
 from ipaddress import ip_address
+from itertools import product
 from math import inf
 from typing import Final, final
 
@@ -151,9 +152,10 @@ class VipPorts(Component):
             }
 
     def _questions(self, checked: _Checked, present: Collection[Listener]) -> Iterator[_Question]:
-        vips = [vip for runtime in checked.users for vip in _vips_of(runtime)]
-        held = [vip for vip in vips if vip in self._vips and self._is_well(self._vips[vip])]
-        for probe in checked.spec.probes:
+        every_vip = [vip for runtime in checked.users for vip in _vips_of(runtime)]
+        for size, probe in product(_LOOPBACK, checked.spec.probes):
+            vips = [vip for vip in every_vip if len(vip) == size]
+            held = [vip for vip in vips if vip in self._vips and self._is_well(self._vips[vip])]
             if held and probe.kind is not CheckKind.PING and ip_address(probe.address).is_loopback:
                 port = _port_of(probe)
                 vip = vip_to_probe(port, held, vips, present)
