@@ -114,7 +114,8 @@ def test_a_check_that_has_never_run_does_not_pass_and_leaves_a_master(site, line
     text = HAPROXY.replace("HTTP_GET {", "SSL_GET {\ncertificate /nonexistent")
     one.daemon.file.write_text(text.replace("weight impaired", line))
     one.daemon.start()
-    one.says("master although it is impaired")
+    one.says("so instance web is impaired")
+    one.says(": MASTER;")
     assert [track.impairs for track in one.instance().tracks] == [True]
 
 
@@ -137,7 +138,7 @@ def test_a_reload_with_an_emptied_certificate_impairs_until_that_is_repaired(sit
     (one,) = site("api", manual_file("api").replace("SSL_GET {", with_files))
     file.write_text("")
     one.daemon.reload()
-    one.says("master although it is impaired")
+    one.says("so instance api is impaired")
     assert f"certificate {file}: " in one.head()
     file.write_text(text)
     one.says("no problem")
