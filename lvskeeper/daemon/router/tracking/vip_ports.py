@@ -78,6 +78,8 @@ class VipPorts(Component):
         self._checked: dict[str, _Checked] = {}
         self._vips: dict[Address, InstanceRuntime] = {}
         """The VIPs of their masters."""
+        self._well: set[Address] = set()
+        """The VIPs of the masters whose trackers all pass."""
         self._gone: dict[Port, Address] = {}
         self._read_at = self._read_due = self._probes_due = -inf
         self._seen: set[VipNotServed | VipPortGone] = set()
@@ -137,8 +139,11 @@ class VipPorts(Component):
     def _read(self, now: float) -> None:
         """Read the listening sockets, and find what they leave open."""
         self._read_at = now
-        masters = (runtime for runtime in self._watched if self._instances.is_master(runtime.key))
+        masters = [runtime for runtime in self._watched if self._instances.is_master(runtime.key)]
         self._vips = {vip: runtime for runtime in masters for vip in _vips_of(runtime)}
+        self._well = {
+            vip for runtime in filter(self._is_well, masters) for vip in _vips_of(runtime)
+        }
         dropping = [runtime for runtime in self._dropping if self._instances.is_master(runtime.key)]
         present = listeners() if self._vips or dropping else set()
         self._dropped = [*filter(None, (_dropped(runtime, present) for runtime in dropping))]
@@ -155,7 +160,7 @@ class VipPorts(Component):
         every_vip = [vip for runtime in checked.users for vip in _vips_of(runtime)]
         for size, probe in product(_LOOPBACK, checked.spec.probes):
             vips = [vip for vip in every_vip if len(vip) == size]
-            held = [vip for vip in vips if vip in self._vips and self._is_well(self._vips[vip])]
+            held = [vip for vip in vips if vip in self._well]
             if held and probe.kind is not CheckKind.PING and ip_address(probe.address).is_loopback:
                 port = _port_of(probe)
                 vip = vip_to_probe(port, held, vips, present)
@@ -201,7 +206,7 @@ class VipPorts(Component):
                 text = f"check {name} passes on this machine, but not at the VIP: {reason}"
                 yield VipNotServed(self._vips[question.vip].name, text, hint)
         for port, vip in self._gone.items():
-            if port.number not in explained and self._is_well(self._vips[vip]):
+            if port.number not in explained and vip in self._well:
                 yield VipPortGone(self._vips[vip].name, str(port), format_address(vip))
 
     def _log(self) -> None:
