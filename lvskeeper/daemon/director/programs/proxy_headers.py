@@ -212,9 +212,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                     check = None if self._configured.get(key) else effect.check
                     self._probe(key, _Question(partial(refuses_header, key), check))
                 elif isinstance(effect, ServerDown):
-                    own = effect.key in {key, key._replace(port=0)} and not self._configured.get(
-                        key
-                    )
+                    is_server = effect.key in {key, key._replace(port=0)}
+                    own = is_server and not self._configured.get(key)
                     run = partial(misses_header, effect.check, of_clients=own)
                     self._probe(key, _Question(run, effect.check))
 
