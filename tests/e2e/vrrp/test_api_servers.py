@@ -21,6 +21,7 @@ from support.waiting import wait_until
 pytestmark = [
     pytest.mark.root,
     pytest.mark.long,
+    pytest.mark.first_namespaces,  # for the download
     pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba brings Kubernetes"),
 ]
 
