@@ -54,7 +54,7 @@ q            close it, or quit"""
 
 _STYLES: Final = {
     "MASTER": "green", "up": "green", "UP": "green", "ok": "green", "BACKUP": "cyan",
-    "idle": "cyan",
+    "REPLICA": "cyan", "replica": "cyan", "idle": "cyan",
     "FAULT": "bold red", "DOWN": "bold red", "exhausted": "bold red", "INIT": "yellow",
     "WEAK": "yellow", "SUSPECT": "yellow", "SORRY": "yellow", "nearly full": "yellow",
 }  # fmt: skip

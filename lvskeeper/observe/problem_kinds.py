@@ -167,9 +167,23 @@ class ProblemKind(_Facts, Enum):
         "No director has its addresses, so its clients get no answer.",
         "Repair the fault on one of the directors; `lvskeeper explain instance {}` there names it.",
     )
+    NO_PRIMARY = _Facts(
+        Cost.OUTAGE,
+        "With `primary_only`, the check does not pass here, and no master advertises.",
+        "No director has its addresses, unless adverts are lost on the way here.",
+        "Promote a database, or start lvskeeper on the primary. If that is master already, let the "
+        "firewalls pass IP protocol 112.",
+    )
+    TWO_PRIMARIES = _Facts(
+        Cost.OUTAGE,
+        "With `primary_only`, the check passes on two directors.",
+        "The addresses stay with the master, and writes to the wrong primary will be lost.",
+        "Find the stale primary with the database's own tool, and demote or stop it. If there is "
+        "none, the check does not test the role.",
+    )
     MASTER_UNKNOWN = _Facts(
         Cost.RISK,
-        "A backup has had no master for 30 s, and does not take over.",
+        "A backup or a replica has had no master for 30 s, and does not take over.",
         "If another director serves them, one more fault can give two masters, or none.",
         "Give all directors the same virtual_router_id and addresses; "
         "`lvskeeper explain instance {}` says what this one waits for.",

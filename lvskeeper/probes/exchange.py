@@ -7,6 +7,7 @@ packets.
 
 from typing import Final, final
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import CheckSpec, Exchange, Phase
 from lvskeeper.probes.errors import ProbeError, one_line, without_echo
 from lvskeeper.probes.stream import Step
@@ -38,7 +39,8 @@ class ExchangeProtocol:
         self.answer.extend(data[: MAX_ANSWER - len(self.answer)])
         full, expected = len(self.answer) == MAX_ANSWER, self._exchange.expect in self.answer
         if full and not expected:
-            raise ProbeError(Phase.BODY, f"the answer lacks {self._wanted}: {self._received}")
+            detail = f"the answer lacks {self._wanted}: {self._received}"
+            raise ProbeError(Phase.BODY, detail, cause=Cause.OTHER_ANSWER)
         self.done = expected and (full or self._exchange.regex is None)
         if not self.done:
             self.doing = f"waiting for {self._wanted} after {self._received}"
@@ -49,7 +51,7 @@ class ExchangeProtocol:
         if self._exchange.expect and self._exchange.expect not in self.answer:
             what = f"sent {self._received}" if self.answer else "sent nothing"
             detail = f"the server {what}, and not {self._wanted}"
-            raise ProbeError(Phase.BODY, detail)
+            raise ProbeError(Phase.BODY, detail, cause=Cause.OTHER_ANSWER)
         self.done = True
 
     @property

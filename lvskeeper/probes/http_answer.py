@@ -48,7 +48,9 @@ _CAUSES: Final = {
     421: Cause.UNKNOWN_PAGE,
     426: Cause.HTTP_VERSION,
     505: Cause.HTTP_VERSION,
+    **dict.fromkeys((_REQUEST_TIMEOUT, 405, 407, 500, 502, 504)),
 }
+"""By status. ``None`` is an error without a known cause; any other status is a regular answer."""
 _REQUEST_FORMS: Final = {
     HttpVersion.V10: ("1.0", ""),
     HttpVersion.V10C: ("1.0", "Connection: close\r\n"),
@@ -159,9 +161,8 @@ class HttpProtocol:
                 return False
             self.answered = status != _REQUEST_TIMEOUT
             expected = ", ".join(_range(low, high) for low, high in self._url.statuses)
-            raise ProbeError(
-                Phase.STATUS, f"status {status}, wanted {expected}", cause=_CAUSES.get(status)
-            )
+            cause = _CAUSES.get(status, Cause.OTHER_ANSWER)
+            raise ProbeError(Phase.STATUS, f"status {status}, wanted {expected}", cause=cause)
         self.phase, self.doing = Phase.BODY, "reading the body"
         self._left, self._chunks = length, _Chunks() if chunked else None
         return True

@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, final
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import Phase, Regex
 from lvskeeper.probes.errors import ProbeError
 from lvskeeper.probes.pcre import PcreError, compiled
@@ -69,7 +70,8 @@ def _verdict(regex: Regex, texts: Sequence[bytes], wanted: Callable[[], bool]) -
     if found is not regex.forbidden:
         return None
     what = "matches" if found else "does not match"
-    return ProbeError(Phase.BODY, f"the body {what} the regex '{regex.pattern}'")
+    detail = f"the body {what} the regex '{regex.pattern}'"
+    return ProbeError(Phase.BODY, detail, cause=Cause.OTHER_ANSWER)
 
 
 def _search(regex: Regex, text: bytes, wanted: Callable[[], bool]) -> bool:

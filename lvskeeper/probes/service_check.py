@@ -101,10 +101,15 @@ class ServiceChecks:
 
     def _verdict(self, run: _Run) -> ServiceVerdict:
         results = run.results.items()
-        bad = [(found.phase in _NO_RESULT, index) for index, (_, found) in results if not found.ok]
+        # A regular answer comes after other failures, so that it hides none of them.
+        bad = [
+            (found.phase in _NO_RESULT, found.cause is Cause.OTHER_ANSWER, index)
+            for index, (_, found) in results
+            if not found.ok
+        ]
         if not bad:
             return ServiceVerdict(well=True)
-        is_unknown, index = min(bad)
+        is_unknown, _, index = min(bad)
         probe, result = run.results[index]
         well, reason = None if is_unknown else False, f"{probe}: {result.detail}"
         if result.cause is None:

@@ -19,7 +19,7 @@ from lvskeeper.probes.protocol import ProbeProtocol
 from lvskeeper.probes.proxy_header import header_for
 from lvskeeper.probes.regex_search import Searcher
 from lvskeeper.probes.sockets import open_socket
-from lvskeeper.probes.stream_causes import stream_cause
+from lvskeeper.probes.stream_causes import exchange_cause, stream_cause
 from lvskeeper.probes.tcp_options import read_offer
 from lvskeeper.probes.tls import Contexts, GetContext, TlsProtocol, TlsSession
 from lvskeeper.units import Address
@@ -177,11 +177,17 @@ class StreamFlow(ConnectedFlow):
         elif monotonic() >= self._ends:
             number = errno.ETIMEDOUT if self.is_unanswered else 0
             self.end(Phase.TIMEOUT, timeout_detail(self.doing, self._longest), number)
+        elif self._step.first_line and (answer := self._step.text):
+            cause = exchange_cause(answer, Cause.OPEN_ANSWER)
+            self.end(Phase.TIMEOUT, timeout_detail(self.doing, self.limit), cause=cause)
         else:
             super().expire()
 
     def _cause_of(self, error: ProbeError | OSError) -> Cause | None:
-        return stream_cause(self._kind, self.phase, error, super()._cause_of(error))
+        cause = stream_cause(self._kind, self.phase, error, super()._cause_of(error))
+        if cause is Cause.OTHER_ANSWER and self._step.first_line:
+            return exchange_cause(self._step.text or b"", cause)
+        return cause
 
     def _begin(self) -> None:
         self._ends = monotonic() + self._longest

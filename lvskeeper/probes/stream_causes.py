@@ -42,3 +42,10 @@ def stream_cause(
             return None  # the server has answered over UDP, so its address and port are right
         case _:
             return cause
+
+
+def exchange_cause(answer: bytes | bytearray, cause: Cause) -> Cause | None:
+    """Return *cause* for the unwanted *answer* to a TCP_CHECK, unless it is empty or an error."""
+    if not answer:
+        return None
+    return Cause.ERROR_REPLY if answer.startswith(b"-") else cause

@@ -93,9 +93,9 @@ async def test_a_server_that_wants_a_certificate_is_recognized(context):
     assert result.cause is Cause.CERTIFICATE_REQUIRED
 
 
-def test_each_cause_but_a_refusal_has_advice():
+def test_each_cause_but_a_refusal_and_a_regular_answer_has_advice():
     without = {cause for cause in Cause if not check_advice(Diagnosis(cause.value))}
-    assert without == {Cause.TCP_REFUSED, Cause.UDP_REFUSED}
+    assert without == {Cause.TCP_REFUSED, Cause.UDP_REFUSED, Cause.OTHER_ANSWER}
     assert not check_advice(Diagnosis("of_a_newer_node"))
 
 

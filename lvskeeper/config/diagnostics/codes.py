@@ -385,6 +385,11 @@ class Code(Enum):
         "A vrrp_check could replace this script.",
         "docs/guides/vip-checks.md has the block; keepalived does not know it.",
     )
+    ROLE_WEIGHT = (
+        "LK0448",
+        "A check or a script has both primary_only and a weight.",
+        "Remove it: with a weight or `reverse`, a replica could get the VIP.",
+    )
     VIP_NETWORK = (
         "LK0430",
         "A VIP is no address of a host, or has a wrong prefix length or interface.",

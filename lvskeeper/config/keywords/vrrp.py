@@ -961,6 +961,11 @@ _SCRIPT: Final = (
         "init_fail",
         "At the start, wait for `rise` successes instead of one; not under the name keepalived.",
     ),
+    define.bare(
+        "primary_only",
+        "It passes only on the primary of a database. The addresses are only there, a replica is "
+        "no problem, and no director preempts. It allows no `weight`.",
+    ),
 )
 
 _PROCESS: Final = (

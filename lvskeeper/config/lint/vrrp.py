@@ -11,6 +11,7 @@ from lvskeeper.config.lint.bfd import lint_bfd
 from lvskeeper.config.lint.blocked_vips import blocked_vips
 from lvskeeper.config.lint.checks import checked_files, checked_sessions
 from lvskeeper.config.lint.context import known_names, place
+from lvskeeper.config.lint.primary_only import lint_primary_only
 from lvskeeper.config.lint.resources import lint_resources
 from lvskeeper.config.lint.tracked_services import lint_tracked_services
 from lvskeeper.config.lint.vrrp_advice import advise
@@ -79,6 +80,7 @@ def lint_vrrp(built: Built, vrrp: VrrpConfig) -> list[Diagnostic]:
     found += lint_tracked_services(built, origin)
     found += lint_resources(origin)
     found += lint_vrrp_checks(vrrp, origin, invalid)
+    found += lint_primary_only(vrrp, origin)
     found += lint_bfd(vrrp, origin, sites)
     found += _static(origin)
     found += _garp_groups(vrrp, origin)

@@ -250,6 +250,7 @@ class Repeated(Block):
     rise: int = 1
     fall: int = 1
     init_fail: bool = False
+    primary_only: bool = False
 
 
 @final

@@ -93,7 +93,8 @@ def _why_not(instance: Instance, now: float) -> str:
     if master is None or master.priority >= instance.priority:
         return ""
     if not instance.spec.preempts:
-        return ", higher, but nopreempt lets it be"
+        keyword = "primary_only" if instance.spec.primary_only else "nopreempt"
+        return f", higher, but {keyword} lets it be"
     if instance.plain_deadline != inf:
         return ", higher, but the master outranks it"
     if instance.tracking.waiting:

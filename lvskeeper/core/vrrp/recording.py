@@ -15,6 +15,7 @@ from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import Claim
 from lvskeeper.core.vrrp.machine.effects import StateChanged
 from lvskeeper.core.vrrp.machine.fast_failover import BfdSuspicion
+from lvskeeper.core.vrrp.machine.timers import Silence
 from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.states import Cause, Fault, Occasion, State
@@ -68,6 +69,7 @@ class Checkpoint(NamedTuple):
     plain_deadline: float | None = None
     discarded: Claim | None = None
     highest_priority: tuple[Address, int] = (NO_ADDRESS, 0)
+    silence: Silence | None = None
 
 
 @final

@@ -97,6 +97,8 @@ class InstanceSpec(Struct, frozen=True):
     stands for the stop. Such a script needs the time that keepalived leaves it before the next
     ``notify_master``, so the faster ways to become master do not apply.
     """
+    primary_only: bool = False
+    """Whether its unit tracks something with that keyword."""
 
     @property
     def number(self) -> int:
@@ -124,8 +126,11 @@ class InstanceSpec(Struct, frozen=True):
 
     @property
     def preempts(self) -> bool:
-        """Whether to replace a master of lower priority; an owner always does (RFC 5798 6.1)."""
-        return self.preempt or self.owner
+        """Whether to replace a master of lower priority, as an owner does (RFC 5798 6.1).
+
+        With ``primary_only``, a director that returns may be a stale primary, so none does.
+        """
+        return (self.preempt or self.owner) and not self.primary_only
 
     @property
     def effective_preempt_delay(self) -> float:

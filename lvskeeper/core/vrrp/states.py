@@ -47,6 +47,8 @@ class FaultKind(Enum):
     TRACKED_INTERFACE = "tracked interface down"
     SCRIPT = "script failed"
     CHECK = "check failed"
+    NOT_PRIMARY = "not the primary"
+    """No failure: a check or a script with ``primary_only`` gets the answer of a replica."""
     FILE = "tracked file"
     PROCESS = "too few or too many processes"
     BFD = "BFD session down"

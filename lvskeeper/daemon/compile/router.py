@@ -124,7 +124,7 @@ def compile_router(
         has_virtual_servers=bool(config.served),
         needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
-    instances = tuple(_with_scripted_states(spec, vrrp))
+    instances = tuple(_with_roles(_with_scripted_states(spec, vrrp), spec.groups))
     used = tuple(resources(vrrp, defaults, compiler.keys, checks))
     return replace(
         spec,
@@ -165,6 +165,19 @@ def _with_scripted_states(
         yield replace(config, spec=replace(config.spec, scripted=states, start=start))
 
 
+def _with_roles(
+    instances: Iterable[router_specs.InstanceConfig], groups: Iterable[router_specs.GroupConfig]
+) -> Iterator[router_specs.InstanceConfig]:
+    """Yield the instances; ``primary_only`` in one part of a sync group holds for all members."""
+    configs = list(instances)
+    keys = {c.spec.key for c in configs if any(track.primary_only for track in c.spec.tracks)}
+    for group in (config.spec for config in groups):
+        if any(track.primary_only for track in group.tracks) or keys.intersection(group.members):
+            keys.update(group.members)
+    for config in configs:
+        yield replace(config, spec=replace(config.spec, primary_only=config.spec.key in keys))
+
+
 def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:
     """Return what each instance and its group track in the file, even if it has no effect."""
     vrrp = config.vrrp or VrrpConfig()
@@ -203,6 +216,12 @@ class _Compiler:
             TrackKind.FILE: {file.name: file.weight for file in vrrp.files},
             TrackKind.PROCESS: {process.name: process.weight for process in vrrp.processes},
             TrackKind.BFD: {session.name: session.weight for session in vrrp.bfd_instances},
+        }
+        self.roles = {
+            TrackId(kind, block.name)
+            for kind, blocks in ((TrackKind.SCRIPT, vrrp.scripts), (TrackKind.CHECK, vrrp.checks))
+            for block in blocks
+            if block.primary_only
         }
         self.devices = {
             device.name
@@ -448,12 +467,13 @@ class _Compiler:
             for tracked in listed:
                 if kind is TrackKind.INTERFACE and tracked.name == own:
                     continue
+                if (track := TrackId(kind, tracked.name)) in self.roles:
+                    yield Track(track, primary_only=True)
+                    continue
                 known = self.weights[kind][tracked.name] if kind in self.weights else None
                 otherwise = FILE_WEIGHT if kind is TrackKind.FILE else 0
                 weight = weight_of(tracked, known, otherwise)
-                yield Track(
-                    TrackId(kind, tracked.name), weight.weight, weight.reverse, weight.impairs
-                )
+                yield Track(track, weight.weight, weight.reverse, weight.impairs)
 
     def notifies(
         self, tracker: vrrp_model.VrrpInstance | vrrp_model.SyncGroup

@@ -24,6 +24,7 @@ def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[router_specs
                 vrrp_script.fall,
                 # keepalived 2.2.7 reads the keyword, and then acts as without it.
                 vrrp_script.init_fail and defaults.rules is None,
+                primary_only=vrrp_script.primary_only,
             )
             secure = vrrp.globals.enable_script_security
             yield router_specs.TrackedScript(vrrp_script.name, command, spec, secure)

@@ -30,8 +30,9 @@ def checks_for_ipv6(vrrp: VrrpConfig) -> set[str]:
 def compile_vrrp_check(block: VrrpCheck, config: Config, *, for_ipv6: bool) -> TrackedCheck:
     """Return the spec of *block*; *for_ipv6* is whether it serves only IPv6 VIPs."""
     spec = ScriptSpec(
-        block.interval, block.timeout, block.rise, block.fall, block.init_fail, ends_itself=True
-    )
+        block.interval, block.timeout, block.rise, block.fall, block.init_fail,
+        ends_itself=True, primary_only=block.primary_only,
+    )  # fmt: skip
     common = Common(config.script_defaults, secure=False, ssl=config.ssl, files={})
     probes = (_probe(check, spec, common, for_ipv6=for_ipv6) for check in block.checks)
     return TrackedCheck(block.name, tuple(probes), spec)

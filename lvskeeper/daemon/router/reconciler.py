@@ -29,6 +29,7 @@ from lvskeeper.daemon.router.resources import Resources
 from lvskeeper.daemon.router.scheduling import Scheduling
 from lvskeeper.daemon.router.tracking.bfd_sessions import BfdSessions
 from lvskeeper.daemon.router.tracking.doubts import Doubts
+from lvskeeper.daemon.router.tracking.primary_log import PrimaryLog
 from lvskeeper.daemon.router.tracking.script_hosts import ScriptHosts
 from lvskeeper.daemon.router.tracking.service_tracking import ServiceTracking
 from lvskeeper.daemon.router.tracking.trackers import Trackers
@@ -63,6 +64,7 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         VipFirewallManager(shared),
         sessions,
         Doubts(shared, trackers, sessions),
+        PrimaryLog(shared),
         ServiceTracking(shared),
         VipPorts(shared, trackers),
         SilentLinks(shared),

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from math import isfinite
 from typing import Final, final
 
+from lvskeeper.core.election.primaries import is_replica, masterless_for, second_primary_for
 from lvskeeper.core.vrrp.explain import explain, order_notes
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import HANDOVER, State, fault_names
@@ -69,7 +70,7 @@ class RouterSnapshots:
                 machine.state.value,
                 machine.priority,
                 _age(machine.since, now) or 0.0,
-                fault_names(machine.faults),
+                fault_names(machine.impairments if self._is_replica(machine) else machine.faults),
                 self._election.is_handed_over(key),
                 tuple(
                     str(term.id)
@@ -79,6 +80,8 @@ class RouterSnapshots:
                 self._election.wait_of(key, now),
                 len(self._instances.runtimes[key].addresses),
                 self._lacks(machine, now),
+                self._is_replica(machine),
+                second_primary_for(machine, now),
             )
             for key, machine in self._instances.machines.items()
         ]
@@ -178,7 +181,14 @@ class RouterSnapshots:
             order_notes=tuple(order_notes(machine)),
             changed_rules=dict(runtime.changed_rules),
             lacks=self._lacks(machine, now),
+            primary_only=spec.primary_only,
+            is_replica=self._is_replica(machine),
+            masterless_for=masterless_for(machine, now),
+            second_primary_for=second_primary_for(machine, now),
         )
+
+    def _is_replica(self, machine: Instance) -> bool:
+        return machine.spec.primary_only and is_replica(self._instances.unit(machine.key))
 
     def _lacks(self, machine: Instance, now: float) -> tuple[str, ...]:
         runtimes = self._instances.runtimes
@@ -199,6 +209,8 @@ class RouterSnapshots:
             track.reverse,
             status.value,
             impairs=track.impairs or (status.impairs and not track.weight),
+            primary_only=track.primary_only,
+            is_replica=track.primary_only and status.is_replica,
         )
         for component in self._components:
             view = component.describe_track(track.id, view)

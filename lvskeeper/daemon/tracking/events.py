@@ -42,6 +42,7 @@ class ScriptTurned(Struct, frozen=True):
     well: bool
     end: ScriptEnd
     """The result that caused the change."""
+    is_replica: bool = False
 
 
 @final

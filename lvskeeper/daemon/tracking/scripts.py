@@ -44,6 +44,8 @@ MAX_FIRST_RUN_DELAY: Final = 1.0
 HOST_START_TIMEOUT: Final = 10.0
 """Seconds that scripts wait for the script host. It needs about 0.1 s, and some seconds on an
 emulated machine."""
+REPLICA_STATUSES: Final = frozenset({1, 22})
+"""With ``primary_only``, the exit statuses that mean "no", as from grep and ``curl -f``."""
 
 
 @final
@@ -260,7 +262,8 @@ class TrackedScripts:
             case _:
                 assert_never(answer)
         self._forget_run(track)
-        track.machine.on_exit(asyncio.get_running_loop().time(), well=end.status == 0)
+        now, says_no = asyncio.get_running_loop().time(), end.status in REPLICA_STATUSES
+        track.machine.on_exit(now, well=end.status == 0, says_no=says_no)
         if not track.late:
             self._report_result(track, end)
         self._arm(track)
@@ -271,8 +274,10 @@ class TrackedScripts:
 
     def _on_verdict(self, track: _Track, verdict: CheckVerdict) -> None:
         self._forget_run(track)
-        track.machine.on_exit(asyncio.get_running_loop().time(), well=verdict.well)
-        if verdict.diagnosis is not None and verdict.diagnosis.cause == Cause.UNUSABLE_FILE:
+        now = asyncio.get_running_loop().time()
+        cause = verdict.diagnosis.cause if verdict.diagnosis else None
+        track.machine.on_exit(now, well=verdict.well, says_no=cause == Cause.OTHER_ANSWER)
+        if cause == Cause.UNUSABLE_FILE:
             track.machine.forget_success()
         if verdict.well is None:
             end = ScriptEnd(error=verdict.reason)
@@ -285,10 +290,10 @@ class TrackedScripts:
         """End a run whose host was lost, without a result: the script itself may be fine."""
         self._forget_run(track)
         now = asyncio.get_running_loop().time()
-        if track.machine.status.well is None:
+        if (status := track.machine.status).well is None:
             track.machine = ScriptTracker(track.spec.spec, now + FIRST_RESTART_DELAY)
         else:
-            track.machine.on_exit(now, well=track.machine.status.well)
+            track.machine.on_exit(now, well=status.well, says_no=status.is_replica)
         self._arm(track)
 
     def _report_result(self, track: _Track, end: ScriptEnd) -> None:
@@ -302,7 +307,7 @@ class TrackedScripts:
         if status != track.reported:
             track.reported = status
             track.failure_news.restart(end)
-            self._on_news(ScriptTurned(name, bool(status.well), end))
+            self._on_news(ScriptTurned(name, bool(status.well), end, status.is_replica))
             self._on_status(track.id, status)
         elif last is not None and str(last) != str(end) and not end.error:
             self._report_run(track, ScriptEndChanged(name, last, end))

@@ -49,11 +49,29 @@ class VrrpFaultsChanged(Event, frozen=True):
     CURE: ClassVar = "Remove the causes in `faults`; the instance then leaves FAULT by itself."
     instance: Annotated[str, "name of the instance"]
     faults: Annotated[str, "all current reasons; `none`, as a notice, if there are none left"]
+    replica: Annotated[bool | None, "true, as a notice, for a healthy replica"] = None
 
     @property
     @override
     def level(self) -> Level:
-        return Level.NOTICE if self.faults == "none" else self.LEVEL
+        return Level.NOTICE if self.faults == "none" or self.replica else self.LEVEL
+
+
+@final
+class VrrpPrimaries(Event, frozen=True):
+    """With `primary_only`, a replica finds no master, or a primary finds that another is master."""
+
+    NAME: ClassVar = "vrrp_primaries"
+    LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.NO_PRIMARY, Kind.TWO_PRIMARIES, Kind.MASTER_UNKNOWN)
+    CURE: ClassVar = "Look at the roles with the database's own tool, and run `lvskeeper status`."
+    instance: Annotated[str, "name of the instance"]
+    primaries: Annotated[int, "0 or 2, as far as the adverts show; 1, as a notice, at the end"]
+
+    @property
+    @override
+    def level(self) -> Level:
+        return Level.NOTICE if self.primaries == 1 else self.LEVEL
 
 
 @final
@@ -433,7 +451,9 @@ class TrackChanged(Event, frozen=True):
     NAME: ClassVar = "track_changed"
     LEVEL: ClassVar = Level.NOTICE
     track: Annotated[str, "kind and name of the tracked item"]
-    status: Annotated[str, "`well` (succeeded), `failed`, or the value of a file"]
+    status: Annotated[
+        str, "`well` (succeeded), `failed`, `replica` with `primary_only`, or the value of a file"
+    ]
     detail: Annotated[str, "exit status, count or output behind the status"]
 
 

@@ -143,7 +143,9 @@ ALERTS: Final = (
         "Run `lvskeeper status` to see which director gets no answer, and check its switch port.",
     ),
     Alert(
-        "LvskeeperInstanceFault", 'lvskeeper_vrrp_state{state="FAULT"} == 1', "30s", "warning",
+        "LvskeeperInstanceFault",
+        'lvskeeper_vrrp_state{state="FAULT"} == 1 '
+        "unless on (instance, job, vrrp_instance) lvskeeper_vrrp_replica == 1", "30s", "warning",
         "VRRP instance {{ $labels.vrrp_instance }} is in FAULT and cannot take over.",
         "Run `lvskeeper explain instance NAME` to see each fault and how to correct it.",
     ),

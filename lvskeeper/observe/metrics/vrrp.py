@@ -168,6 +168,11 @@ VRRP_METRICS: Final = (
         lambda instance: len(instance.faults),
     ),
     _gauge(
+        "replica",
+        "With `primary_only`: 1 if the state is FAULT only because this is a healthy replica.",
+        lambda instance: instance.is_replica if instance.primary_only else None,
+    ),
+    _gauge(
         "impairments",
         "Number of faults with which the instance serves only while no healthy director does.",
         lambda instance: len(instance.impairments),

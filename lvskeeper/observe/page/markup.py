@@ -7,7 +7,7 @@ from xml.etree.ElementTree import Element, tostring
 Child: TypeAlias = Element | str | None
 
 _GOOD: Final = frozenset({"MASTER", "up", "UP", "ok"})
-_CALM: Final = frozenset({"BACKUP", "idle"})
+_CALM: Final = frozenset({"BACKUP", "REPLICA", "replica", "idle"})
 _BAD: Final = ("DOWN", "FAULT", "SILENT", "exhausted")
 _PROSE: Final = frozenset({"why", "why not", "reason", "addresses"})
 """Columns whose text may break into lines."""

@@ -20,7 +20,7 @@ def directors(snapshot: Snapshot) -> Element:
     instances = snapshot.router.instances if snapshot.router else ()
     roles: dict[str, list[InstanceView]] = {}
     for instance in instances:
-        roles.setdefault(instance.state, []).append(instance)
+        roles.setdefault(instance.role, []).append(instance)
     own = [_role(name, group, since=True) for name, group in roles.items()]
     alone = "role unknown" if snapshot.problem_of("router") else "no VRRP"
     cluster = snapshot.cluster or ClusterSummary({}, ())

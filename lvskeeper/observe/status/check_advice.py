@@ -32,6 +32,9 @@ _USUAL: Final[dict[str, str]] = {
     "has a name.",
     Cause.UNKNOWN_NAME: "The server must know the check's `name` and `type`; by default that is "
     "the root's SOA.",
+    Cause.ERROR_REPLY: "The server refuses a command in `send`: compare the password with its own.",
+    Cause.OPEN_ANSWER: "If that is the whole answer, end `send` with a command that closes the "
+    "connection, such as `QUIT\\r\\n`: the check then need not wait.",
     Cause.UNUSABLE_FILE: "Repair that file; the check reads it again by itself.",
     Cause.HTTP_VERSION: "If the server refuses HTTP/1.0, add `http_protocol 1.1`.",
     Cause.OTHER_DIGEST: "The `digest` is that of another page: correct it, or use `status_code` "

@@ -196,7 +196,7 @@ def _holders(virtual: VirtualView, router: RouterView | None) -> Iterable[Reason
             master = f", and {instance.master} is master" if instance.master else ""
             yield Reason(
                 f"this director receives no traffic for {', '.join(held)}: VRRP instance "
-                f"{instance.name} is {instance.state}{master} "
+                f"{instance.name} is {instance.role}{master} "
                 f"(`lvskeeper explain instance {instance.name}`)"
             )
 

@@ -35,6 +35,7 @@ CURES: Final = {
     FaultKind.TRACKED_INTERFACE: "the tracked interface is up",
     FaultKind.SCRIPT: "the script succeeds as many times in a row as `rise` requires",
     FaultKind.CHECK: "the check passes as many times in a row as `rise` requires",
+    FaultKind.NOT_PRIMARY: "the database here is promoted; lvskeeper never does that",
     FaultKind.FILE: "the number in the tracked file no longer means a fault",
     FaultKind.PROCESS: "as many processes run as the tracker requires",
     FaultKind.BFD: "the BFD session is up; `lvskeeper explain bfd NAME` shows why it is not",
@@ -60,9 +61,9 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
     since = instance.for_seconds
     how = f"{instance.name} ({instance.key})"
     if since is None:
-        how += f" is {instance.state}"
+        how += f" is {instance.role}"
     else:
-        how += f" has been {instance.state} for {format_age(since + delay)}"
+        how += f" has been {instance.role} for {format_age(since + delay)}"
     match instance.state:
         case "MASTER":
             because, changes = _master(instance, delay), _master_changes(instance)
@@ -166,7 +167,9 @@ def _master_changes(instance: InstanceView) -> Iterable[str]:
     if instance.impairments:
         yield "if a healthy director is there, lvskeeper offers it the addresses every 10 s"
         return
-    if instance.priority == OWNER:
+    if instance.primary_only:
+        yield "a switchover of the database: no peer with `primary_only` preempts"
+    elif instance.priority == OWNER:
         yield f"only a fault or a stop: it owns its addresses (priority {OWNER})"
     else:
         yield (
@@ -211,7 +214,7 @@ def _compare(instance: InstanceView, delay: float) -> str:
     if instance.priority == instance.master_priority:
         return "the same as the master's, and a backup does not replace an equal master"
     if instance.handover or not instance.preempt:
-        why = "the handover" if instance.handover else "`nopreempt`"
+        why = "the handover" if instance.handover else _no_preemption(instance)
         return f"higher than the master's, but {why} keeps the master"
     if instance.pending:
         return f"higher than the master's, but it waits for {in_words(instance.pending)}"
@@ -219,6 +222,10 @@ def _compare(instance: InstanceView, delay: float) -> str:
         left = format_age(max(0.0, instance.preempt_left - delay))
         return f"higher than the master's, but `preempt_delay` keeps the master for {left}"
     return f"higher than the master's{'' if instance.restrained else ', so it takes over soon'}"
+
+
+def _no_preemption(instance: InstanceView) -> str:
+    return "`primary_only`" if instance.primary_only else "`nopreempt`"
 
 
 def _held_back(instance: InstanceView, router: RouterView) -> Iterable[Reason]:
@@ -263,19 +270,28 @@ def _backup_changes(instance: InstanceView, delay: float) -> Iterable[str]:
         for track in instance.tracks:
             if (gain := _gain(track)) > 0:
                 yield f"if {_cured(track)}, its priority rises to {instance.priority + gain}"
-    elif instance.master and not instance.preempt:
+    elif instance.master and not (instance.preempt or instance.primary_only):
         yield "if `nopreempt` is removed from the configuration, it takes over"
     yield from _what_if_fails(instance)
 
 
 def _fault(instance: InstanceView) -> Iterable[Reason]:
     yield from (Reason(fault) for fault in instance.faults)
+    if instance.is_replica:
+        yield Reason("that is healthy; scripts, metrics and JSON get the state FAULT for it")
+    if instance.primary_only:
+        yield from (Reason(f"{peer.address} is master") for peer in instance.advertising)
+    if instance.masterless_for is not None:
+        yield Reason("no master advertises")
     yield from _waiting(instance)
 
 
 def _fault_changes(instance: InstanceView) -> Iterable[str]:
     yield from _cures(instance)
-    yield "without faults it becomes BACKUP, and takes over if no better master advertises"
+    if instance.primary_only:
+        yield "then it takes over, unless a master advertises"
+    else:
+        yield "without faults it becomes BACKUP, and takes over if no better master advertises"
 
 
 def _cures(instance: InstanceView) -> Iterable[str]:
@@ -332,7 +348,9 @@ def _what_if_fails(instance: InstanceView) -> Iterable[str]:
         turns = f"{track.name} {'succeeds' if track.reverse else 'fails'}"
         if track.decision:
             turns = f"{track.name} has no quorum, and a peer can serve more"
-        if track.impairs:
+        if track.primary_only:
+            yield f"if {track.name} no longer passes, it gives up the addresses"
+        elif track.impairs:
             yield f"if {turns}, it is impaired, and leaves the addresses to a healthy director"
         elif not track.weight:
             yield f"if {turns}, it goes to FAULT"

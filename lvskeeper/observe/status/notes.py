@@ -13,7 +13,7 @@ def note_lines(snapshot: Snapshot) -> Iterator[str]:
     instances = snapshot.router.instances if snapshot.router else ()
     names: dict[str, list[str]] = {}
     for instance in instances:
-        if why := _why_backup(instance):
+        if not instance.primary_only and (why := _why_backup(instance)):
             names.setdefault(why, []).append(instance.name)
     yield from (f"note: BACKUP of {in_words(found)} {why}" for why, found in names.items())
     is_watched = any(instance.tracks or instance.resources for instance in instances)
@@ -35,7 +35,7 @@ def note_lines(snapshot: Snapshot) -> Iterator[str]:
 
 def _never_started(instance: InstanceView) -> bool:
     """Return whether a script has kept *instance* in FAULT from its start."""
-    is_first = instance.state == "FAULT" and instance.before == "INIT"
+    is_first = instance.state == "FAULT" and instance.before == "INIT" and not instance.primary_only
     return is_first and FaultKind.SCRIPT.name in instance.fault_kinds.values()
 
 

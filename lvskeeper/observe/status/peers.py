@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.nodes import NodeInstance
+from lvskeeper.observe.views.router import REPLICA
 from lvskeeper.observe.views.snapshot import Snapshot
 
 NOT_JOINED: Final = (
@@ -30,7 +31,7 @@ class PeerRole(NamedTuple):
         names = in_words(self.instances)
         if not self.state:
             return f"cannot take over {names}: {self.obstacle}"
-        word = "of" if self.state in {"MASTER", "BACKUP"} else "in"
+        word = "of" if self.state in {"MASTER", "BACKUP", REPLICA} else "in"
         return "; ".join(filter(None, (f"{word} {names}", self.remark)))
 
     def __str__(self) -> str:
@@ -61,19 +62,31 @@ def peer_roles(snapshot: Snapshot) -> list[PeerRole]:
 
 def _role(instance: NodeInstance) -> tuple[str, str, str]:
     """Return the state, the obstacle and the remark."""
-    state, failed = instance.state, [f"{name} fails" for name in instance.failures or ()]
+    state, failed = instance.role, [f"{name} fails" for name in instance.failures or ()]
     if instance.lacks and not (failed or instance.faults):
         obstacle = f"its file lacks {in_words(instance.lacks)}"
         return state, obstacle, obstacle
     if obstacle := "; ".join((*instance.faults, *failed)):
-        verdict = {"FAULT": "cannot take over", "MASTER": "is not healthy"}
+        verdict = {
+            "FAULT": "cannot take over",
+            "MASTER": "is not healthy",
+            REPLICA: "is not healthy",
+        }
         return state, obstacle, f"{verdict.get(state, 'is only the last resort')}: {obstacle}"
-    if state != "BACKUP":
-        return state, "", "is starting or stopping" if state == "INIT" else ""
+    return state, "", _remark_on_healthy(instance)
+
+
+def _remark_on_healthy(instance: NodeInstance) -> str:
+    if instance.is_replica:
+        return "takes over when its database is promoted"
+    if instance.state != "BACKUP":
+        return "is starting or stopping" if instance.state == "INIT" else ""
+    if instance.second_primary_for is not None:
+        return "is a second primary"
     if waits := "it is handed over" if instance.handed_over else instance.waits:
-        return state, "", f"takes over only if the master fails, because {waits}"
+        return f"takes over only if the master fails, because {waits}"
     unknown = ", but its version reports no failed checks" if instance.failures is None else ""
-    return state, "", f"could take over{unknown}"
+    return f"could take over{unknown}"
 
 
 def unknown_backups(snapshot: Snapshot) -> bool:

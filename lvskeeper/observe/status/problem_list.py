@@ -20,9 +20,10 @@ from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.causes import causes, remedy
 from lvskeeper.observe.status.check_advice import check_advice
 from lvskeeper.observe.status.kernel_state import Misplaced, misplaced_addresses
-from lvskeeper.observe.status.masterless import all_unfit_for, masterless_for
+from lvskeeper.observe.status.masterless import ELECTION_TIMEOUT, all_unfit_for, masterless_for
 from lvskeeper.observe.status.override_text import in_words as override_in_words
 from lvskeeper.observe.status.peers import peer_roles
+from lvskeeper.observe.status.primaries import has_joined_master, other_primaries
 from lvskeeper.observe.status.state_age import virtual_age
 from lvskeeper.observe.status.text_nodes import describe
 from lvskeeper.observe.status.text_table import count, format_age, in_words
@@ -109,6 +110,8 @@ def _with_causes(problems: list[ProblemEntry]) -> Iterator[ProblemEntry]:
         for name in (problem.subject, *problem.affects)
     }
     for problem in problems:
+        if problem.kind is Kind.NO_PRIMARY and problem.subject in known:
+            continue  # the silence proves nothing
         cause = known.get(problem.subject) if problem.kind in _SYMPTOMS else None
         if cause is None:
             yield problem
@@ -213,11 +216,17 @@ def _of_addresses(found: Misplaced) -> ProblemEntry:
 
 def _of_election(instance: InstanceView, snapshot: Snapshot) -> Iterator[ProblemEntry]:
     name, who = instance.name, f"instance {instance.name}"
-    if (lasted := all_unfit_for(instance, snapshot.cluster)) is not None:
+    if (lasted := instance.masterless_for) is not None:
+        yield from _of_silence(instance, lasted, snapshot.cluster)
+    elif (lasted := all_unfit_for(instance, snapshot.cluster)) is not None:
         yield ProblemEntry(Kind.NO_MASTER, name, f"no director is master of {who}", "", lasted)
     elif (lasted := masterless_for(instance)) is not None and not instance.lacks_adverts:
         text = f"{who} is BACKUP, but gets no adverts with virtual_router_id {instance.vrid}"
         yield ProblemEntry(Kind.MASTER_UNKNOWN, name, text, instance.moving, lasted)
+    for other, lasted in other_primaries(instance, snapshot.cluster):
+        holder = "this director" if instance.held else other
+        cause = f"its check passes here and on {other}; {holder} has the addresses"
+        yield ProblemEntry(Kind.TWO_PRIMARIES, name, f"{who} has two primaries", cause, lasted)
     if instance.held and any(peer.address == instance.source for peer in instance.advertising):
         text = f"{who} receives adverts from its own address {instance.source}"
         yield ProblemEntry(Kind.OWN_ADVERTS_ARRIVE, name, text)
@@ -227,6 +236,19 @@ def _of_election(instance: InstanceView, snapshot: Snapshot) -> Iterator[Problem
     if (instance.base, instance.priority) == (OWNER, OWNER - 1) and not instance.terms:
         text = f"another router has priority {OWNER} in {who} too"
         yield ProblemEntry(Kind.FILE_MISTAKE, name, text, remedy=VrrpOwnerConflict.CURE)
+
+
+def _of_silence(
+    instance: InstanceView, lasted: float, cluster: ClusterSummary | None
+) -> Iterator[ProblemEntry]:
+    """Yield the problem of an instance that is no primary, and receives no adverts."""
+    name, who = instance.name, f"instance {instance.name}"
+    if not has_joined_master(instance, cluster):
+        cause = "its check does not pass here, and no master advertises"
+        yield ProblemEntry(Kind.NO_PRIMARY, name, f"{who} finds no primary", cause, lasted)
+    elif lasted > ELECTION_TIMEOUT:  # before that, the peer's report may be out of date
+        text = f"{who} gets no adverts of its master"
+        yield ProblemEntry(Kind.MASTER_UNKNOWN, name, text, "", lasted, Kind.ADVERTS_MISSING.step)
 
 
 def _is_only_unchecked(instance: InstanceView) -> bool:
@@ -278,12 +300,10 @@ def _of_faults(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]
         for track in instance.tracks
         if track.failure and not track.weight
     ]
-    steps = (
-        check_advice(track.diagnosis, vips=vips) for track in instance.tracks if not track.weight
-    )
+    steps = (_track_advice(track, vips) for track in instance.tracks if not track.weight)
     advice = next(filter(None, steps), "")
     impairments = "; ".join([*instance.impairments, *runs]) if instance.impairments else ""
-    if instance.faults:
+    if instance.faults and not instance.is_replica:
         text = f"{who} is in FAULT"
         runs += _missing_source(instance)
         yield ProblemEntry(
@@ -303,6 +323,12 @@ def _of_faults(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]
     elif instance.restrained and not instance.handover:
         text = f"{who} does not take over"
         yield ProblemEntry(Kind.TAKEOVER_HELD, name, text, instance.restrained)
+
+
+def _track_advice(track: TrackView, vips: set[str]) -> str:
+    if track.primary_only and track.failure and not track.is_check:
+        return "Repair the database here. If it is a healthy replica, let the script exit with 1."
+    return check_advice(track.diagnosis, vips=vips)
 
 
 def _of_weights(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]:

@@ -51,7 +51,7 @@ def _verdict(snapshot: Snapshot, problems: Sequence[ProblemEntry]) -> Iterator[s
 
 
 def _role(instances: Sequence[InstanceView]) -> str:
-    states = [instance.state for instance in instances]
+    states = [instance.role for instance in instances]
     if len(set(states)) == 1:
         return states[0]
     return f"MASTER of {states.count('MASTER')} of {len(states)} instances"

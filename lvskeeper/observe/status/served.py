@@ -66,7 +66,8 @@ def served_instances(view: RouterView) -> list[Served]:
             provides=instance.addresses,
             here=instance.state == "MASTER",
             available=instance.state == "MASTER"
-            or (instance.state == "BACKUP" and bool(instance.master)),
+            or (instance.state == "BACKUP" and bool(instance.master))
+            or (instance.is_replica and bool(instance.advertising)),
             why=_why_not_master(instance),
             decided=_is_decided(instance),
             # The first result of a script can take much longer than an election
@@ -89,6 +90,8 @@ def _is_decided(instance: InstanceView) -> bool:
             and instance.priority > instance.master_priority
         )
         return bool(instance.restrained) or (bool(instance.master) and not takes_over)
+    if instance.is_replica:
+        return bool(instance.advertising) or instance.masterless_for is not None
     return instance.state in {"MASTER", "FAULT"}
 
 

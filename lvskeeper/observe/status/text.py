@@ -32,7 +32,7 @@ from lvskeeper.observe.views.director import (
     VirtualView,
 )
 from lvskeeper.observe.views.role_title import role_label
-from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
+from lvskeeper.observe.views.router import REPLICA, InstanceView, RouterView, TrackView
 from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 
 MAX_DENIED: Final = 20
@@ -144,12 +144,12 @@ def vrrp_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Secti
 
 def _instance_row(instance: InstanceView, delay: float, *, wide: bool) -> list[str]:
     master = instance.master and f"{instance.master} ({instance.master_priority})"
-    if instance.state == "BACKUP" and not master:
+    if instance.role in {"BACKUP", REPLICA} and not master:
         master = ", ".join(f"{peer.address} ({peer.priority})" for peer in instance.advertising)
     advert = "" if instance.master_age is None else f"{format_age(instance.master_age + delay)} ago"
     row = [
         instance.name,
-        instance.state,
+        instance.role,
         format_age(_plus(instance.for_seconds, delay)),
         f"{instance.priority}, impaired" if instance.impairments else str(instance.priority),
         "itself" if instance.held else master,
@@ -413,7 +413,9 @@ def check_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sect
 
 def _vrrp_check_row(track: TrackView, delay: float, *, wide: bool) -> list[str]:
     state = "unknown" if track.well is None else "up" if track.well else "DOWN"
-    if track.cannot_run and track.well is not None:
+    if track.is_replica:
+        state = "replica"
+    elif track.cannot_run and track.well is not None:
         state = f"unknown (counts as {state.lower()})"
     probed = "not yet" if track.age is None else f"{format_age(track.age + delay)} ago"
     row = [f"vrrp_{track.name}", "", state, "", probed, "", ""]

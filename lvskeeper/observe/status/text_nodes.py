@@ -125,7 +125,7 @@ def _instance_table(cluster: ClusterView, instances: Iterable[Mapping[str, NodeI
             return UNKNOWN if node.view is None or node.view.instances is None else ""
         faults = f": {in_words(instance.faults, shown=1)}" if instance.faults else ""
         order = ", handed over" if instance.handed_over else ""
-        return f"{instance.state} ({instance.priority}){order}{faults}"
+        return f"{instance.role} ({instance.priority}){order}{faults}"
 
     rows = [
         [

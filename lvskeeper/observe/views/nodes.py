@@ -7,6 +7,7 @@ import msgspec
 
 from lvskeeper.core.access.denials import Denial
 from lvskeeper.observe.views.director import OverrideView
+from lvskeeper.observe.views.router import REPLICA
 
 TWO_MASTERS_DELAY: Final = 3.0
 """Seconds. The nodes do not report at the same moment, so a change of master shows two at first."""
@@ -90,7 +91,15 @@ class NodeInstance(msgspec.Struct, frozen=True):
     """Why it leaves the addresses to a master that works."""
     addresses: int = 0
     lacks: tuple[str, ...] = ()
-    """As in ``InstanceView``."""
+    """As in ``InstanceView``, like the next two."""
+    is_replica: bool = False
+    """Then *faults* has only its impairments."""
+    second_primary_for: float | None = None
+
+    @property
+    def role(self) -> str:
+        """The state as people see it."""
+        return REPLICA if self.is_replica else self.state
 
 
 @final

@@ -53,10 +53,12 @@ SHOWN: Final = {
     "master_priority master_age contention contention_for group waits addresses held announced "
     "tracks peers counters devices networks accepts impairments fast ended_sessions moving "
     "interfaces excluded dummy_devices up_seconds restrained handover lacks_adverts link_notes "
-    "order_notes lowered_by fault_kinds claims resources changed_rules configured_source lacks",
+    "order_notes lowered_by fault_kinds claims resources changed_rules configured_source lacks "
+    "primary_only is_replica masterless_for second_primary_for",
     "ResourceView": "name state for_seconds failures failure waits_for_peer gave_way diagnosis",
     "TermView": "name value",
-    "TrackView": "name well weight reverse value decision failure impairs diagnosis cannot_run",
+    "TrackView": "name well weight reverse value decision failure impairs diagnosis cannot_run "
+    "primary_only is_replica",
     "PeerView": "address priority adverts age",
     "CountersView": "sent received zero_sent zero_received became_master released_master late "
     "lost rejected",
@@ -70,7 +72,7 @@ SHOWN: Final = {
     "DifferenceView": "servers names nodes for_seconds",
     "NodeSummary": "name version configuration orders instances",
     "NodeInstance": "name number state priority for_seconds faults handed_over failures waits "
-    "addresses lacks",
+    "addresses lacks is_replica second_primary_for",
     "OrderDifference": "virtual_server real_server nodes",
     "TwoMasters": "instance nodes for_seconds",
 }

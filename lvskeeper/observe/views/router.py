@@ -1,12 +1,15 @@
 """State of VRRP and BFD, with the conventions of :mod:`lvskeeper.observe.views.director`."""
 
-from typing import final
+from typing import Final, final
 
 from msgspec import Struct
 
 from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.observe.views.director import HandoverView, ProblemView
+
+REPLICA: Final = "REPLICA"
+"""In texts, this replaces the state FAULT of a healthy replica."""
 
 
 @final
@@ -56,6 +59,10 @@ class TrackView(Struct, frozen=True):
     """Seconds since then."""
     cannot_run: bool = False
     """Whether it is a ``vrrp_check`` whose last run says nothing about the service."""
+    primary_only: bool = False
+    """Whether it passes only on the primary of a database."""
+    is_replica: bool = False
+    """Whether it gets the answer of a replica. It is then not ``well``, but has no ``failure``."""
 
     @property
     def is_check(self) -> bool:
@@ -219,6 +226,19 @@ class InstanceView(Struct, frozen=True):
     lacks: tuple[str, ...] = ()
     """Addresses that its master advertises, and that this director's file does not have."""
     notify_runs: tuple[NotifyRunView, ...] = ()
+    primary_only: bool = False
+    """Whether it follows the primary of a database, by itself or with its sync group."""
+    is_replica: bool = False
+    """Whether it is in FAULT only because this machine is not the primary, which is healthy."""
+    masterless_for: float | None = None
+    """With ``primary_only`` in FAULT: seconds since a backup would have found no master."""
+    second_primary_for: float | None = None
+    """With ``primary_only`` as BACKUP: seconds for which it has been a primary beside `master`."""
+
+    @property
+    def role(self) -> str:
+        """The state as people see it."""
+        return REPLICA if self.is_replica else self.state
 
     @property
     def advertising(self) -> list[PeerView]:

@@ -210,6 +210,7 @@ TABLE: dict[str, list[Row]] = {
         ("fall", "3", 3),
         ("user", "a b", ScriptUser(user="a", group="b")),
         ("init_fail", "", True),
+        ("primary_only", "", True),
     ],
     "vrrp_check": [
         ("interval", "0.5", 0.5),
@@ -218,6 +219,7 @@ TABLE: dict[str, list[Row]] = {
         ("rise", "2", 2),
         ("fall", "3", 3),
         ("init_fail", "", True),
+        ("primary_only", "", True),
     ],
     "vrrp_resource": [
         ("check", "C", "C"),

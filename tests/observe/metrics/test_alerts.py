@@ -288,6 +288,23 @@ def test_what_the_peer_covers_is_no_outage_until_it_fails_there_too(tmp_path):
         check_rules(tmp_path, scraped(a=master, b=backup), critical, kind="promql_expr_test")
 
 
+def test_a_healthy_replica_raises_no_alert(tmp_path):
+    primary, replica = after(text=made.ROLE), after(made.is_demoted, made.follows, text=made.ROLE)
+    quiet = is_firing('alertname!=""', expected=False)
+    check_rules(tmp_path, scraped(a=primary, b=replica), quiet, kind="promql_expr_test")
+
+
+def test_a_replica_whose_database_is_dead_raises_only_a_warning(tmp_path):
+    primary, dead = after(text=made.ROLE), after(made.script_fails, made.follows, text=made.ROLE)
+    check_rules(
+        tmp_path,
+        scraped(a=primary, b=dead),
+        is_firing('alertname="LvskeeperInstanceFault", instance="b"'),
+        is_firing('severity="critical"', expected=False),
+        kind="promql_expr_test",
+    )
+
+
 def test_a_server_that_an_order_has_taken_out_raises_no_alert(tmp_path):
     names = [f'lvskeeper_real_server_up{{real_server="{name}"}}' for name in "abc"]
     names += (

@@ -107,7 +107,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
        "notify_priority_changes linkbeat_use_polling",
       "vrrp_sync_group":
        "sync_group_tracking_weight smtp_alert notify_priority_changes global_tracking",
-      "vrrp_script": "init_fail", "vrrp_check": "init_fail",
+      "vrrp_script": "init_fail primary_only", "vrrp_check": "init_fail primary_only",
       "vrrp_track_process": "full_command",
       "bfd_instance": "passive multihop vrrp checker",
       "BFD_CHECK": "alpha"}),

@@ -171,10 +171,10 @@ class Incident:
         runtime.counters.received += 1
         self.apply(self.instances.core.on_advert(runtime.key, advert, address, self.now))
 
-    def script(self, name: str, *, well: bool) -> None:
+    def script(self, name: str, *, well: bool, is_replica: bool = False) -> None:
         """Have the result of a tracked script."""
-        track = TrackId(TrackKind.SCRIPT, name)
-        self.apply(self.instances.core.on_status(track, Status(well), self.now))
+        track, status = TrackId(TrackKind.SCRIPT, name), Status(well, is_replica=is_replica)
+        self.apply(self.instances.core.on_status(track, status, self.now))
 
     def happen(self, event: ev.Event, name: str = "one") -> None:
         """Let something happen to an instance."""

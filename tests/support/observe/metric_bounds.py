@@ -281,6 +281,7 @@ SANE: Mapping[str, Judge] = {
     "lvskeeper_vrrp_priority": each(2, _priority),
     "lvskeeper_vrrp_base_priority": each(2, _priority),
     "lvskeeper_vrrp_faults": _EACH_0,
+    "lvskeeper_vrrp_replica": each(0, 0),
     "lvskeeper_vrrp_impairments": _EACH_0,
     "lvskeeper_vrrp_master_age_seconds": by_state(each(0, 0), each(2, 0, AGE)),
     "lvskeeper_vrrp_master_priority": by_state(each(0, 0), each(2, _priority_of_peer)),

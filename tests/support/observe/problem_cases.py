@@ -21,6 +21,7 @@ SERVERS = "198.51.100.1:8080", "198.51.100.2:8080"
 VIPS = "192.0.2.100", "192.0.2.101"
 PLAIN = SITE.replace("  quorum 2\n  hysteresis 1\n  sorry_server 198.51.100.9 8080\n", "")
 IMPAIRING = PLAIN.replace("weight -60", "weight impaired")
+ROLE = PLAIN.replace("weight -60", "primary_only")
 DRAINED = ipvs.OverrideView("drain", "drained", 0, 60, None, None, 0, 0, "", "root", "")
 
 
@@ -51,6 +52,11 @@ def follows(it):
 def script_fails(it):
     it.script("chk", well=False)
     it.wait(1)
+
+
+def is_demoted(it):
+    it.script("chk", well=False, is_replica=True)
+    it.wait(5)
 
 
 def server_fails(it, server=SERVERS[0]):
@@ -174,6 +180,8 @@ def cases():
             master, peers=(PeerView(master.router.instances[0].source, 150, 9, 0.1),)
         ),
         Kind.NO_MASTER: with_peer(after(link_fails), "FAULT", faults=("script failed (chk)",)),
+        Kind.NO_PRIMARY: after(is_demoted, text=ROLE),
+        Kind.TWO_PRIMARIES: after(follows, follows, text=ROLE),
         Kind.MASTER_UNKNOWN: with_instance(backup, master="", peers=(), for_seconds=60.0),
         Kind.FAST_FAILOVER_OFF: with_instance(backup, fast=False),
         Kind.CHECK_CANNOT_RUN: with_router(master, refusals=refusal(Kind.CHECK_CANNOT_RUN)),

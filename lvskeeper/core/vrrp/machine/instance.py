@@ -22,6 +22,7 @@ with its reason. The additions of lvskeeper are:
   result as good;
 - lost addresses are installed again at once, without a change of state;
 - a priority of 0 counts only from the current master, as long as there is one;
+- with ``primary_only``, the master-down timer runs in FAULT too: see :mod:`.replica`;
 - the order of the directors comes before their priorities: see :mod:`.precedence`.
 """
 
@@ -31,7 +32,7 @@ from typing import Any, Final, TypeAlias, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.machine import backup, lifecycle, master, precedence
+from lvskeeper.core.vrrp.machine import backup, lifecycle, master, precedence, replica
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.contention import Claim, Contention
@@ -115,7 +116,7 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_M, ev.Reconfigured): _to(lifecycle.on_reconfigured, _M, _F),
     (_F, ev.Stopped): _to(lifecycle.on_stop, _I),
     (_F, ev.MasterLost): _to(lifecycle.ignore, _F),
-    (_F, ev.AdvertHeard): _to(lifecycle.ignore, _F),
+    (_F, ev.AdvertHeard): _to(replica.on_advert, _F),
     (_F, ev.Faulted): _to(lifecycle.on_fault, _F),
     (_F, ev.Healed): _to(lifecycle.on_fault, _F, _B),
     (_F, ev.Judged): _to(lifecycle.on_tracking_result, _F, _B),
@@ -123,8 +124,8 @@ TRANSITIONS: Final[dict[tuple[State, type[ev.Event]], Transition]] = {
     (_F, ev.Compared): _to(precedence.on_compared, _F, _B),
     (_F, ev.AddressesLost): _to(lifecycle.ignore, _F),
     (_F, ev.AnnouncementDue): _to(lifecycle.ignore, _F),
-    (_F, ev.Resumed): _to(lifecycle.ignore, _F),
-    (_F, ev.LoopStalled): _to(lifecycle.ignore, _F),
+    (_F, ev.Resumed): _to(replica.on_interrupted, _F),
+    (_F, ev.LoopStalled): _to(replica.on_interrupted, _F),
     (_F, ev.Reconfigured): _to(lifecycle.on_reconfigured, _F, _B),
 }
 
@@ -201,6 +202,7 @@ class Instance:
             plain_deadline=_some(state.plain_deadline),
             discarded=state.discarded,
             highest_priority=state.highest_priority,
+            silence=state.silence,
         )
 
     @classmethod
@@ -227,6 +229,7 @@ class Instance:
         state.outranked_since = _future(saved.outranked_since)
         state.plain_deadline = _future(saved.plain_deadline)
         state.discarded, state.highest_priority = saved.discarded, saved.highest_priority
+        state.silence = saved.silence
         return made
 
     @property
@@ -356,6 +359,11 @@ class Instance:
     def discarded(self) -> Claim | None:
         """The last advert of the master that a backup will replace, or a master has replaced."""
         return self._state.discarded
+
+    @property
+    def masterless_from(self) -> float:
+        """From when an instance in FAULT knows that there is no master; infinite if it cannot."""
+        return self._state.silence.proven_at if self._state.silence else inf
 
     @property
     def due_cause(self) -> Cause:

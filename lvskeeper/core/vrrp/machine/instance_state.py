@@ -9,7 +9,7 @@ from msgspec import Struct, field
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.contention import Claim, Contention, ContentionWatch
 from lvskeeper.core.vrrp.machine.fast_failover import BfdSuspicion
-from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, skew_time
+from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER, Silence, skew_time
 from lvskeeper.core.vrrp.order import Standing
 from lvskeeper.core.vrrp.spec import InstanceSpec
 from lvskeeper.core.vrrp.states import HANDOVER, IMPAIRMENTS, Cause, Fault, FaultKind, State
@@ -126,6 +126,8 @@ class InstanceState(Struct, eq=False):
     bfd_suspicion: BfdSuspicion = field(default_factory=BfdSuspicion)
     stalled_at: float = 0.0
     """When the event loop was blocked last, and adverts may have been lost; 0 for never."""
+    silence: Silence | None = None
+    """The timer of :mod:`.replica`; ``None`` while it does not run."""
     contention_watch: ContentionWatch = field(default_factory=ContentionWatch)
     effects: list[fx.Effect] = field(default_factory=list)
     own_advert: fx.SendAdvert | None = None
@@ -291,7 +293,7 @@ class InstanceState(Struct, eq=False):
         self.since = now
         self.deadline = inf
         self.advert_interval = self.spec.interval
-        self.master = self.owner_conflict = self.renewal = None
+        self.master = self.owner_conflict = self.renewal = self.silence = None
         self.cause = Cause.SILENCE
         self.waits_for_group = self.sockets_reread = self.wait_extended = False
         self.installing = self.installed = False

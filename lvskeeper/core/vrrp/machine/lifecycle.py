@@ -8,6 +8,7 @@ from typing import NamedTuple, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
+from lvskeeper.core.vrrp.machine import replica
 from lvskeeper.core.vrrp.machine.fast_failover import BfdSuspicion
 from lvskeeper.core.vrrp.machine.instance_state import InstanceState
 from lvskeeper.core.vrrp.machine.timers import OWNER, skew_time
@@ -32,6 +33,7 @@ def _leave_init(state: InstanceState, now: float) -> None:
     if state.blocking:  # keepalived: the RFC has no FAULT
         state.effects.append(fx.FaultsChanged(state.key, state.blocking))
         state.enter(State.FAULT, Cause.START, now)
+        replica.follow_faults(state, now)
     elif not state.tracking.pending:
         state.enter(State.BACKUP, Cause.START, now)
         state.deadline = now + _first_wait(state)
@@ -40,6 +42,8 @@ def _leave_init(state: InstanceState, now: float) -> None:
 def _first_wait(state: InstanceState) -> float:
     spec = state.spec
     if spec.start is Start.BACKUP or state.impaired:  # RFC: set the master-down timer
+        return state.master_down
+    if spec.primary_only:  # lvskeeper: a stale primary must find the master, even as the owner
         return state.master_down
     if spec.owner:  # RFC: the owner of the addresses is master at once
         return 0.0
@@ -130,23 +134,37 @@ def _apply_faults(state: InstanceState, before: _Before, now: float) -> None:
     if state.current is State.INIT:
         _leave_init(state, now)
         return
-    faults = state.blocking
-    if faults != before.blocking:
+    if (faults := state.blocking) != before.blocking:
         state.effects.append(fx.FaultsChanged(state.key, faults))
     if bool(impairments) is not bool(before.impairments) and state.current is State.MASTER:
         # lvskeeper: offer the role to healthy routers now, or show them the normal priority.
         state.deadline = now
         state.forget_past_offer(now)
+    _enter_or_leave_fault(state, now)
+
+
+def _enter_or_leave_fault(state: InstanceState, now: float) -> None:
+    faults = state.blocking
     if faults and state.current is not State.FAULT:  # keepalived: the RFC has no FAULT
         if state.current is State.MASTER:
             state.release_addresses(resign=True)
         state.enter(State.FAULT, Cause.FAULT, now)
     elif not faults and state.current is State.FAULT and not state.tracking.pending:
-        state.enter(State.BACKUP, Cause.HEALED, now)
+        _leave_fault(state, now)
+    if state.current is State.FAULT:
+        replica.follow_faults(state, now)
+
+
+def _leave_fault(state: InstanceState, now: float) -> None:
+    spec, silence = state.spec, state.silence
+    state.enter(State.BACKUP, Cause.HEALED, now)
+    state.deadline = now + state.master_down
+    if spec.primary_only:
+        if silence is not None:
+            replica.continue_as_backup(state, silence, now)
+    elif spec.owner and not state.impaired and State.BACKUP not in spec.scripted:
         # lvskeeper: the owner returns at once. keepalived waits, and `notify_backup` needs that.
-        is_scripted = State.BACKUP in state.spec.scripted
-        is_master_at_once = state.spec.owner and not state.impaired and not is_scripted
-        state.deadline = now if is_master_at_once else now + state.master_down
+        state.deadline = now
 
 
 def on_reconfigured(state: InstanceState, event: ev.Reconfigured, now: float) -> None:

@@ -6,7 +6,9 @@ The timers follow RFC 3768 6.1 and RFC 5798 6.1, as keepalived implements them.
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush, heapreplace
 from math import inf
-from typing import Generic, TypeVar, final
+from typing import Generic, NamedTuple, TypeVar, final
+
+from lvskeeper.units import NO_ADDRESS, Address
 
 OWNER = 255
 """Priority of the router that owns the virtual addresses."""
@@ -37,6 +39,17 @@ def master_down_time(
     *adverts* is ``vrrp_down_timer_adverts``; the RFCs allow 3 only.
     """
     return adverts * master_interval + skew_time(version, priority, master_interval)
+
+
+@final
+class Silence(NamedTuple):
+    """The master-down timer of an instance in FAULT."""
+
+    proven_at: float
+    """From then, there is no master, unless an advert arrives before."""
+    master: Address = NO_ADDRESS
+    """The sender of the last advert."""
+    has_resigned: bool = False
 
 
 Key = TypeVar("Key", bound=Hashable)

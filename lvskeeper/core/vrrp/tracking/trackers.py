@@ -11,7 +11,14 @@ from typing import Final, final
 from msgspec import Struct
 
 from lvskeeper.core.vrrp.states import IllegalTransitionError
-from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, IMPAIRING, UNKNOWN, Status
+from lvskeeper.core.vrrp.tracking.priority import (
+    FAILED,
+    HEALTHY,
+    IMPAIRING,
+    REPLICA,
+    UNKNOWN,
+    Status,
+)
 
 MAX_SHIFT: Final = 0.1
 """Seconds by which a check may run early, until it shares the wake-up of each whole second."""
@@ -45,6 +52,8 @@ class ScriptSpec(Struct, frozen=True):
     """At the start, need *rise* successes instead of one."""
     ends_itself: bool = False
     """Whether a run enforces the timeout itself. A late result then counts, and no missing one."""
+    primary_only: bool = False
+    """Whether it must pass on only one machine. A run without a result then counts as failed."""
 
     @property
     def limit(self) -> float:
@@ -67,8 +76,8 @@ class ScriptTracker:
     """The status of a track script. The first result sets it; later, ``rise`` or ``fall`` apply."""
 
     __slots__ = (
-        "_began", "_due", "_end", "_granted", "_is_awaited", "_is_run_owed", "_row", "_running",
-        "_seconds", "_spec", "_status",
+        "_began", "_due", "_end", "_failures", "_granted", "_is_awaited", "_is_run_owed", "_row",
+        "_running", "_seconds", "_spec", "_status",
     )  # fmt: skip
 
     def __init__(self, spec: ScriptSpec, due: float, known: Status = UNKNOWN) -> None:
@@ -88,6 +97,8 @@ class ScriptTracker:
         """Whether the next run begins as soon as the script has ended."""
         self._row = 0
         """Results in a row that contradict the present status."""
+        self._failures = 0
+        """Failed runs in a row that were not the answer of a replica."""
         self._began = self._seconds = 0.0
         """When the latest run began, and how long the last complete one took."""
         self._is_awaited = False
@@ -127,7 +138,7 @@ class ScriptTracker:
         if self._end and self._end[0] <= now:
             actions.append(self._end[1])
             if self._end[1] is ScriptAction.TERMINATE:
-                self._count(well=False)
+                self._count(FAILED)
                 self._end = (now + KILL_DELAY, ScriptAction.KILL)
             else:
                 self._end = None
@@ -168,11 +179,12 @@ class ScriptTracker:
             self._granted = True
             self._end = (now + min(late, self._spec.limit), ScriptAction.TERMINATE)
 
-    def on_exit(self, now: float, *, well: bool | None) -> None:
+    def on_exit(self, now: float, *, well: bool | None, says_no: bool = False) -> None:
         """Handle the end of the running script; a script that timed out has already failed.
 
         ``None`` is no result, and keeps the status. But an instance needs a first one to begin. It
         then leaves the addresses to a peer that is known to be well, and serves if there is none.
+        *says_no* is whether a failure is a regular answer of the service.
         """
         if not self._running:
             raise IllegalTransitionError("a result, but no script is running")
@@ -181,8 +193,9 @@ class ScriptTracker:
         is_in_time = self._spec.ends_itself or (
             self._end and self._end[1] is ScriptAction.TERMINATE
         )
-        if is_in_time and well is not None:
-            self._count(well=well)
+        if is_in_time and (well is not None or self._spec.primary_only):
+            is_replica = says_no and self._spec.primary_only
+            self._count(HEALTHY if well else REPLICA if is_replica else FAILED)
         elif is_in_time and self._status.well is None:
             self._status = FAILED if self._spec.init_fail else IMPAIRING
         self._end = None
@@ -193,13 +206,16 @@ class ScriptTracker:
 
     def forget_success(self) -> None:
         """Count as if it had never run, because it cannot run until an operator acts."""
-        if self._status.well:
+        if self._status.well and not self._spec.primary_only:
             self._status, self._row = IMPAIRING, 0
 
-    def _count(self, *, well: bool) -> None:
-        result = HEALTHY if well else FAILED
-        if result == self._status:
+    def _count(self, result: Status) -> None:
+        well = result.well
+        self._failures = self._failures + 1 if result == FAILED else 0
+        if well is self._status.well and self._status != IMPAIRING:
             self._row = 0
+            if result != FAILED or self._failures >= self._spec.fall:
+                self._status = result
             return
         self._row += 1
         needed = self._spec.rise if well else self._spec.fall

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Final, assert_never, final
 from weakref import WeakKeyDictionary
 
 from lvskeeper.core.election import effects as out
+from lvskeeper.core.election.primaries import is_replica
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine.instance_state import MAX_REPORTED_PEERS
@@ -49,6 +50,11 @@ class EffectLog(Component):
             waited = format_duration(CATCH_UP_TIMEOUT)
             self._emit(events.VrrpWaitExpired(runtimes[effect.key].name, effect.lacking, waited))
 
+    def _on_faults(self, runtime: InstanceRuntime, found: Iterable[Fault]) -> Event:
+        text = ", ".join(sorted(map(str, found))) or "none"
+        is_healthy = is_replica(self._instances.unit(runtime.key))
+        return events.VrrpFaultsChanged(runtime.name, text, is_healthy or None)
+
     def _on_impairments(self, runtime: InstanceRuntime, found: Iterable[Fault]) -> Event | None:
         text = ", ".join(fault_names(found)) or "none"
         before, self._impairments[runtime] = self._impairments.get(runtime, "none"), text
@@ -83,7 +89,7 @@ class EffectLog(Component):
                     effect.priority, address_text(peer), priority if peer else None,
                 )  # fmt: skip
             case fx.FaultsChanged(faults=faults):
-                return events.VrrpFaultsChanged(name, ", ".join(sorted(map(str, faults))) or "none")
+                return self._on_faults(runtime, faults)
             case fx.ImpairmentsChanged(impairments=found):
                 return self._on_impairments(runtime, found)
             case fx.PriorityChanged(old=old, new=new):

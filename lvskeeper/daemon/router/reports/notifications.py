@@ -30,6 +30,13 @@ def _can_start(unit: Sequence[Instance]) -> bool:
     return all(member.state not in {State.INIT, State.FAULT} for member in unit)
 
 
+def _passes_through(backup: Instance, now: float) -> bool:
+    """Return whether *backup* skips the master-down time: as the owner, or as a new primary."""
+    if backup.spec.primary_only:
+        return backup.deadline() < now + backup.master_down
+    return backup.spec.owner and (backup.deadline() <= now or backup.waits_for_group)
+
+
 @final
 class Notifications(Component):
     """Connects the notifier to the instances."""
@@ -112,17 +119,14 @@ class Notifications(Component):
     ) -> None:
         """Call *notify*, unless the unit of *backups* only passes through that state.
 
-        The owner of the addresses is master at once, so its `notify_backup` could end after its
-        `notify_master`. keepalived runs none. It runs here only if the owner must wait after all.
+        Its `notify_backup` could end after its `notify_master`, and keepalived runs none for the
+        owner of the addresses. It runs here only if the unit must wait after all.
         """
         self._changed.add(subject)
         if (delayed := self._delayed.pop(subject, None)) is not None:
             delayed.cancel()
         now = self._driver.now
-        if backups and all(
-            backup.spec.owner and (backup.deadline() <= now or backup.waits_for_group)
-            for backup in backups
-        ):
+        if backups and all(_passes_through(backup, now) for backup in backups):
             self._delayed[subject] = self._loop.call_later(backups[0].master_down, notify)
         else:
             notify()

@@ -80,7 +80,7 @@ class Trackers(Component):
             view,
             result=result,
             age=self._loop.time() - ended,
-            failure="" if end.status == 0 else result,
+            failure="" if end.status == 0 or view.is_replica else result,
             output=end.output[-SHOWN_OUTPUT:],
             diagnosis=self._client.diagnoses.get(track.name) if is_check else None,
             cannot_run=cannot_run,
@@ -93,9 +93,10 @@ class Trackers(Component):
 
     def _on_news(self, item: news.TrackNews, kind: TrackKind = TrackKind.SCRIPT) -> None:  # noqa: C901 - one case a kind of news
         match item:
-            case news.ScriptTurned(name, well, end):
+            case news.ScriptTurned(name, well, end, is_replica):
                 detail = ": ".join(filter(None, (str(end), end.output)))
-                self._report_track(kind, name, "well" if well else "failed", detail)
+                status = "well" if well else "replica" if is_replica else "failed"
+                self._report_track(kind, name, status, detail)
             case news.ScriptEndChanged(name, before, end):
                 self._report_track(kind, name, "", f"now {end}, before {before}")
             case news.ScriptSkipped(name, seconds, started):
