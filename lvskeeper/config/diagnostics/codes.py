@@ -390,6 +390,11 @@ class Code(Enum):
         "A check or a script has both primary_only and a weight.",
         "Remove it: with a weight or `reverse`, a replica could get the VIP.",
     )
+    ROLE_TEST = (
+        "LK0449",
+        "A check or a script seems to test the role of a database, and lacks primary_only.",
+        "docs/guides/database.md explains the keyword; keepalived does not know it.",
+    )
     VIP_NETWORK = (
         "LK0430",
         "A VIP is no address of a host, or has a wrong prefix length or interface.",

@@ -89,7 +89,7 @@ def _starts(
             continue
         seen.add((argv[0], who, result))
         if problem := host.start_problem(argv, who, secure=secure):
-            if problem.untracked and keyword == "script":
+            if problem.untracked and keyword == "script" and not script.block.get("primary_only"):
                 result = _Result.UNTRACKED
             if result is _Result.FAULT or problem.reason != host.user_problem(who.user):
                 yield _unstartable(script, problem, result)

@@ -18,6 +18,7 @@ from lvskeeper.config.lint.vrrp_advice import advise
 from lvskeeper.config.lint.vrrp_checks import lint_vrrp_checks
 from lvskeeper.config.lint.vrrp_instance import RULES, VrrpSite, entries_of
 from lvskeeper.config.lint.vrrp_strict import strict_rules
+from lvskeeper.config.model.database_roles import primary_only_instances
 from lvskeeper.config.model.vrrp import SyncGroup
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import resolve, used_names, weight_of
@@ -53,8 +54,11 @@ def lint_vrrp(built: Built, vrrp: VrrpConfig) -> list[Diagnostic]:
     """Return the findings for VRRP, except for blocks that already have errors."""
     origin, invalid = built.origin.vrrp, built.origin.invalid
     assert origin is not None
+    following = primary_only_instances(vrrp)
     sites = [
-        VrrpSite(instance, resolve(instance, vrrp.globals), vrrp.globals, at)
+        VrrpSite(
+            instance, resolve(instance, vrrp.globals), vrrp.globals, at, instance.name in following
+        )
         for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True)
         if at not in invalid
     ]
@@ -190,6 +194,7 @@ def _members(
 def _groups(vrrp: VrrpConfig, origin: VrrpOrigin, invalid: set[Directive]) -> Iterator[Diagnostic]:
     instances = origin.names.get("instances", set())
     home: dict[str, str] = {}
+    following = primary_only_instances(vrrp)
     for group, at in zip(vrrp.groups, origin.of("groups"), strict=True):
         yield from _members(group.group, at, instances)
         for entry in entries_of(at, "group"):
@@ -208,7 +213,7 @@ def _groups(vrrp: VrrpConfig, origin: VrrpOrigin, invalid: set[Directive]) -> It
                 f"the vrrp_sync_group '{group.name}' has only one instance, so it has no effect"
             )
             yield warning(Code.GROUP_SIZE, at.span(1), message)
-        if not group.sync_group_tracking_weight:
+        if not group.sync_group_tracking_weight and following.isdisjoint(group.group):
             yield from _member_weights(group, origin, vrrp)
     for tracked, at in zip(vrrp.track_groups, origin.of("track_groups"), strict=True):
         yield from _members(tracked.group, at, instances)
@@ -252,7 +257,7 @@ def _member_weights(group: SyncGroup, origin: VrrpOrigin, vrrp: VrrpConfig) -> I
 
 def _owner_weights(site: VrrpSite, vrrp: VrrpConfig) -> Iterator[Diagnostic]:
     """Find entries that priority 255 ignores, by their own weight or that of the tracked item."""
-    if site.resolved.priority != OWNER:
+    if site.resolved.priority != OWNER or site.primary_only:
         return
     blocks = {block: getattr(vrrp, key) for block, key, _ in _TRACKED}
     for block in (*blocks, "track_interface", "track_virtual_server"):

@@ -7,6 +7,7 @@ from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, note, warning
 from lvskeeper.config.lint.vrrp_instance import VrrpSite
+from lvskeeper.config.model.database_roles import primary_only_instances, unmarked_role_tests
 from lvskeeper.config.model.vrrp import Repeated, VrrpInstance
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_resolve import announcing_of, priority_of, spacing_of, weight_of
@@ -47,6 +48,7 @@ def _adverts(sites: Sequence[VrrpSite]) -> Iterator[Diagnostic]:
 def _alike(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
     """Find sync groups whose members differ in settings that should be the same."""
     instances = {instance.name: instance for instance in vrrp.instances}
+    following = primary_only_instances(vrrp)
     for group, at in zip(vrrp.groups, origin.of("groups"), strict=True):
         members = [instances[name] for name in group.group if name in instances]
         for what, of in (
@@ -55,6 +57,8 @@ def _alike(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnostic]:
             ("preempt_delay", lambda setting: f"{setting.preempt_delay:g}"),
             ("fast_failover", lambda setting: "yes" if setting.fast_failover else "no"),
         ):
+            if what != "fast_failover" and not following.isdisjoint(group.group):
+                continue
             other = next((instance for instance in members if of(instance) != of(members[0])), None)
             if other is not None:
                 first = members[0]
@@ -85,14 +89,19 @@ def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin, kind: str) -> Iterator[Diagn
         for name in group.group
     }
     eager: dict[str, bool] = {}
+    following, role_tests = primary_only_instances(vrrp), unmarked_role_tests(vrrp, kind)
     for instance in vrrp.instances:
-        if not (instance.nopreempt or instance.preempt_delay):
+        if not (instance.nopreempt or instance.preempt_delay or instance.name in following):
             for entry in getattr(instance, f"track_{kind}"):
                 is_fault = not weight_of(entry, defaults.get(entry.name)).weight
                 if is_fault or not (instance.name in unweighted or priority_of(instance) == OWNER):
                     eager[entry.name] = is_fault or eager.get(entry.name, False)
     for script, at in zip(scripts, origin.of(f"{kind}s"), strict=True):
-        if script.name in eager and script.fall == 1 and script.rise == 1:
+        if (
+            script.name in eager
+            and script.name not in role_tests
+            and script.fall == script.rise == 1
+        ):
             # Whether a weight moves the addresses depends on the peer's priority.
             moves = "moves" if eager[script.name] else "may move"
             message = (
@@ -109,7 +118,7 @@ def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin, kind: str) -> Iterator[Diagn
 def _cut_weights(site: VrrpSite, vrrp: VrrpConfig) -> Iterator[Diagnostic]:
     """Find weights that could push the priority past the maximum, where routers would tie."""
     instance = site.instance
-    if site.resolved.priority == OWNER:
+    if site.resolved.priority == OWNER or site.primary_only:
         return
     gain = 0
     for items, entries in (

@@ -8,6 +8,7 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, note, warning
 from lvskeeper.config.lint.context import is_loopback, known_names, place
 from lvskeeper.config.model.checks import Connected, Http, PingCheck, SmtpCheck
+from lvskeeper.config.model.database_roles import primary_only_instances, unmarked_role_tests
 from lvskeeper.config.model.vrrp import VrrpCheck
 from lvskeeper.config.model.vrrp_checks import (
     KINDS,
@@ -37,14 +38,17 @@ def lint_vrrp_checks(
     of_group = {name: group.track_check for group in vrrp.groups for name in group.group}
     defaults = {check.name: check.weight for check in vrrp.checks}
     moved: dict[str, set[Address]] = {}
+    following, role_tests = primary_only_instances(vrrp), unmarked_role_tests(vrrp, "check")
     for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True):
         for entry in (*instance.track_check, *of_group.get(instance.name, ())):
             moved.setdefault(entry.name, set()).update(held.address for held in instance.held)
-            if instance.nopreempt and weight_of(entry, defaults.get(entry.name)).weight:
+            has_weight = weight_of(entry, defaults.get(entry.name)).weight
+            if instance.nopreempt and has_weight and instance.name not in following:
                 message = f"with nopreempt, the weight of '{entry.name}' cannot move the VIP here"
-                yield warning(
-                    Code.WEIGHT, place(at, "nopreempt"), message, "Use `weight impaired`."
+                hint = (
+                    "Remove the weight." if entry.name in role_tests else "Use `weight impaired`."
                 )
+                yield warning(Code.WEIGHT, place(at, "nopreempt"), message, hint)
     of_resources = {resource.check for resource in vrrp.resources} - used_names(vrrp, "track_check")
     for check, at in zip(vrrp.checks, origin.of("checks"), strict=True):
         if check.name in of_resources:
@@ -128,7 +132,7 @@ def _cut(check: VrrpCheck, probe: Connected, at: Directive) -> Iterator[Diagnost
 
 def _unused_by_resources(check: VrrpCheck, at: Directive) -> Iterator[Diagnostic]:
     """Find the lines of a check that count only if it is tracked."""
-    unused = dict.fromkeys(("rise", "weight", "init_fail"), "Remove it.")
+    unused = dict.fromkeys(("rise", "weight", "init_fail", "primary_only"), "Remove it.")
     if check.timeout and check.fall == 1:  # otherwise it is the timeout, or the pause of retries
         unused["interval"] = "Write it in the vrrp_resource."
     for line in at.children or ():

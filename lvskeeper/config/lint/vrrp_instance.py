@@ -28,6 +28,7 @@ class VrrpSite(Struct, frozen=True):
     resolved: Resolved
     settings: VrrpGlobals
     at: Directive
+    primary_only: bool = False
 
     def span(self, *names: str, word: int = 1) -> Span:
         """Return the place of the last keyword of *names*, or of the instance."""
@@ -72,8 +73,7 @@ def _needed(site: VrrpSite) -> Iterator[Diagnostic]:
 
 def _election(site: VrrpSite) -> Iterator[Diagnostic]:
     instance, resolved = site.instance, site.resolved
-    at = site.span("nopreempt", word=0)
-    if instance.priority == OWNER and instance.state == "BACKUP":
+    if instance.priority == OWNER and instance.state == "BACKUP" and not site.primary_only:
         message = "priority 255 means that this router owns the addresses, so it starts as MASTER"
         hint = "Set state MASTER, or a priority up to 254."
         yield warning(Code.OWNER, site.span("state"), message, hint)
@@ -81,6 +81,23 @@ def _election(site: VrrpSite) -> Iterator[Diagnostic]:
         message = "state MASTER without a priority means priority 255, the owner of the addresses"
         hint = "Add a priority, for example `priority 100`."
         yield warning(Code.OWNER, site.span("state"), message, hint)
+    if not site.primary_only:
+        yield from _preemption(site)
+    elif resolved.preempt_delay:
+        message = "preempt_delay has no effect with primary_only, because no director preempts"
+        yield warning(Code.PREEMPT, site.span("preempt_delay"), message, "Remove it.")
+    if instance.timer_expired_backup and not instance.nopreempt:
+        message = (
+            "timer_expired_backup needs nopreempt; without it, the router takes over again "
+            "immediately"
+        )
+        at = site.span("timer_expired_backup", "thread_timer_expired", word=0)
+        yield warning(Code.PREEMPT, at, message, "Add nopreempt, or remove the line.")
+
+
+def _preemption(site: VrrpSite) -> Iterator[Diagnostic]:
+    instance, resolved = site.instance, site.resolved
+    at = site.span("nopreempt", word=0)
     if instance.nopreempt and resolved.priority == OWNER:
         message = "nopreempt has no effect with priority 255, the owner of the addresses"
         yield warning(Code.PREEMPT, at, message, "Remove nopreempt, or set a lower priority.")
@@ -99,13 +116,6 @@ def _election(site: VrrpSite) -> Iterator[Diagnostic]:
         elif instance.nopreempt:
             message = "preempt_delay has no effect with nopreempt"
             yield warning(Code.PREEMPT, at, message, "Remove one of them.")
-    if instance.timer_expired_backup and not instance.nopreempt:
-        message = (
-            "timer_expired_backup needs nopreempt; without it, the router takes over again "
-            "immediately"
-        )
-        at = site.span("timer_expired_backup", "thread_timer_expired", word=0)
-        yield warning(Code.PREEMPT, at, message, "Add nopreempt, or remove the line.")
 
 
 def _interval(site: VrrpSite) -> Iterator[Diagnostic]:

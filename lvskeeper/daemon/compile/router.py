@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from lvskeeper.config.model import vrrp as vrrp_model
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.config import Config
+from lvskeeper.config.model.database_roles import primary_only_instances
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_entries import AddressEntry
 from lvskeeper.config.model.vrrp_resolve import (
@@ -124,7 +125,7 @@ def compile_router(
         has_virtual_servers=bool(config.served),
         needs_orders=serves and bool(cluster and cluster.token_file and cluster.share_orders),
     )
-    instances = tuple(_with_roles(_with_scripted_states(spec, vrrp), spec.groups))
+    instances = tuple(_with_roles(_with_scripted_states(spec, vrrp), vrrp))
     used = tuple(resources(vrrp, defaults, compiler.keys, checks))
     return replace(
         spec,
@@ -166,16 +167,11 @@ def _with_scripted_states(
 
 
 def _with_roles(
-    instances: Iterable[router_specs.InstanceConfig], groups: Iterable[router_specs.GroupConfig]
+    instances: Iterable[router_specs.InstanceConfig], vrrp: VrrpConfig
 ) -> Iterator[router_specs.InstanceConfig]:
-    """Yield the instances; ``primary_only`` in one part of a sync group holds for all members."""
-    configs = list(instances)
-    keys = {c.spec.key for c in configs if any(track.primary_only for track in c.spec.tracks)}
-    for group in (config.spec for config in groups):
-        if any(track.primary_only for track in group.tracks) or keys.intersection(group.members):
-            keys.update(group.members)
-    for config in configs:
-        yield replace(config, spec=replace(config.spec, primary_only=config.spec.key in keys))
+    names = primary_only_instances(vrrp)
+    for config in instances:
+        yield replace(config, spec=replace(config.spec, primary_only=config.spec.name in names))
 
 
 def written_tracks(config: Config) -> dict[str, tuple[Track, ...]]:

@@ -1,6 +1,7 @@
 """Leaves out tracked scripts that script security refuses to another user than root.
 
-keepalived serves without them. As failures, they would put every director into FAULT.
+keepalived serves without them. As failures, they would put every director into FAULT. A script with
+``primary_only`` stays and fails: without it, a replica could get the addresses.
 """
 
 from functools import partial
@@ -30,7 +31,8 @@ def without_unsafe_scripts(config: Config, host: "LocalHost | None") -> tuple[Co
     from lvskeeper.daemon.compile.script_start import start_problem
 
     examine = host.start_problem if host else partial(start_problem, service=None, is_daemon=True)
-    used = used_names(vrrp, "track_script")
+    roles = {script.name for script in vrrp.scripts if script.primary_only}
+    used = used_names(vrrp, "track_script") - roles
     reasons: dict[str, str] = {}
     for script in vrrp.scripts:
         who = config.script_defaults.with_user(script.user).with_user(script.script)

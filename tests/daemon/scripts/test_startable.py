@@ -10,6 +10,8 @@ import pytest
 from support.daemon.commands import command
 
 from lvskeeper.cli.as_keepalived.main import main as keepalived
+from lvskeeper.config.load import load
+from lvskeeper.daemon.compile.unsafe_scripts import without_unsafe_scripts
 from lvskeeper.daemon.scripts.host import RunOptions
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.scripts.security import refusal
@@ -17,6 +19,7 @@ from lvskeeper.daemon.specs.common import Script
 from lvskeeper.errors import ExitStatus
 from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.kernel.system.accounts import Account
+from lvskeeper.kernel.system.config_files import LocalFiles
 
 pytestmark = pytest.mark.root
 
@@ -168,6 +171,16 @@ def test_check_and_the_daemon_refuse_other_rights_of_root(folder, case, weak):
     assert hint in done.out
     assert result_of(path, user).error == f"{reason}. {hint}"
     assert result_of(path, user, secure=False).code == 0
+
+
+def test_an_unsafe_script_with_primary_only_stays_tracked(folder):
+    path = program(folder, GOOD, 0o757)
+    file = file_with(folder, tracking(path, "daemon root"))
+    assert "no instance tracks it" in command("check", file).out
+    file_with(folder, tracking(path, "daemon root") + "\nprimary_only")
+    assert FAULT in command("check", file).out
+    config = load(str(file), LocalFiles()).config
+    assert without_unsafe_scripts(config, None) == (config, [])
 
 
 def test_another_group_that_is_root_counts_too(folder):
