@@ -11,6 +11,8 @@ from typing import Final, Protocol, TypeVar
 
 from msgspec.structs import replace
 
+from lvskeeper.core.vrrp.spec import InstanceSpec
+from lvskeeper.core.vrrp.tracking.priority import Track
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Rules
@@ -74,7 +76,17 @@ _CONFIG: Final[dict[str, Meaning]] = {
 }
 _SEEN: Final = frozenset({"spec", "rules", "addresses", "routes", "policies", "vmac"})
 _SPEC_SEEN: Final = frozenset(
-    {"scripted", "key", "version", "interval", "source", "addresses", "accept", "preempt"}
+    {
+        "scripted",
+        "key",
+        "version",
+        "interval",
+        "source",
+        "addresses",
+        "accept",
+        "preempt",
+        "primary_only",
+    }
 )
 _RULES: Final[dict[str, Meaning]] = {
     "auth": ("authentication", Effect.INTERRUPTS),
@@ -270,16 +282,7 @@ def held_text(config: InstanceConfig) -> str:
 def _instance(old: InstanceConfig, new: InstanceConfig, moving: set[Address]) -> Iterator[Change]:
     """Yield the changes of an instance that continues, except for the *moving* addresses."""
     prefix = f"vrrp_instance {new.spec.name}: "
-    for change in field_changes(old.spec, new.spec, _SPEC, prefix, _NEWS):
-        yield (
-            replace(change, what=change.what + _MOVES)
-            if (change.impact is Effect.CONNECTIONS)
-            else change
-        )
-    if old.spec.preempt and not new.spec.preempt:
-        yield Change(f"{prefix}nopreempt", Effect.IN_PLACE, _NEWS)
-    elif new.spec.preempt and not old.spec.preempt:
-        yield Change(f"{prefix}preempt{_MOVES}", Effect.CONNECTIONS, _NEWS)
+    yield from _election(old.spec, new.spec, prefix)
     yield from _interval(old, new, prefix)
     yield from _source(old, new, prefix)
     links = links_below(old) | links_below(new)
@@ -301,6 +304,35 @@ def _instance(old: InstanceConfig, new: InstanceConfig, moving: set[Address]) ->
     yield from _rules(old.rules, new.rules, prefix)
     yield from other_changes(old, new, _CONFIG.keys() | _SEEN, prefix)
     yield from other_changes(old.spec, new.spec, _SPEC.keys() | _SPEC_SEEN, prefix)
+
+
+def _election(old: InstanceSpec, new: InstanceSpec, prefix: str) -> Iterator[Change]:
+    """Yield the changes of what decides who is master."""
+    meanings = _SPEC | {"priority": ("priority", Effect.IN_PLACE)} if new.primary_only else _SPEC
+    before, after = (replace(spec, tracks=_unmarked(spec.tracks)) for spec in (old, new))
+    for change in field_changes(before, after, meanings, prefix, _NEWS):
+        may_move = change.impact is Effect.CONNECTIONS
+        yield replace(change, what=change.what + _MOVES) if may_move else change
+    if new.primary_only and not old.primary_only:
+        text = f"{prefix}primary_only: only the primary has its addresses, and it does not preempt"
+        yield Change(text, Effect.IN_PLACE, _NEWS)
+    elif old.primary_only and not new.primary_only:
+        text = f"{prefix}primary_only ends: a replica counts as failed"
+        if new.preempts:
+            yield Change(f"{text}, and it preempts{_MOVES}", Effect.CONNECTIONS, _NEWS)
+        else:
+            yield Change(text, Effect.IN_PLACE, _NEWS)
+    if old.preempt and not new.preempt:
+        yield Change(f"{prefix}nopreempt", Effect.IN_PLACE, _NEWS)
+    elif new.preempt and not old.preempt and new.primary_only:
+        yield Change(f"{prefix}preempt, without effect beside primary_only", Effect.NOTHING, _NEWS)
+    elif new.preempt and not old.preempt:
+        yield Change(f"{prefix}preempt{_MOVES}", Effect.CONNECTIONS, _NEWS)
+
+
+def _unmarked(tracks: Sequence[Track]) -> tuple[Track, ...]:
+    """Return *tracks* without ``primary_only``, which is a change of its own."""
+    return tuple(replace(track, primary_only=False) for track in tracks)
 
 
 def links_below(config: InstanceConfig) -> dict[str, str]:
@@ -388,7 +420,11 @@ def _groups(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
         if was.spec.members != group_config.spec.members:
             text = f"{words}: members {members(was)} -> {members(group_config)}{_MOVES}"
             yield Change(text, Effect.CONNECTIONS, _NEWS)
-        if replace(was.spec, members=group_config.spec.members) != group_config.spec:
+        then, now = (
+            replace(spec, members=(), tracks=_unmarked(spec.tracks))
+            for spec in (was.spec, group_config.spec)
+        )
+        if then != now:
             text = f"{words}: what it tracks changed{_MOVES}"
             yield Change(text, Effect.CONNECTIONS, _NEWS)
         if replace(was, spec=group_config.spec) != group_config:

@@ -8,9 +8,10 @@ from typing import Final, NamedTuple, assert_never, final
 
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
-from lvskeeper.core.vrrp.tracking.priority import Track, TrackKind
+from lvskeeper.core.vrrp.tracking.priority import FAILED, Status, Track, TrackKind
 from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
+from lvskeeper.daemon.rehearsal.roles import role_status, role_tracks
 from lvskeeper.daemon.rehearsal.simulation import Simulation
 from lvskeeper.daemon.specs.router import ResourceConfig
 
@@ -33,6 +34,12 @@ class Kind(Enum):
     POWER = "{node} loses power"
     STOP = "lvskeeper is stopped on {node}"
     CRASH = "the VRRP process of {node} dies"
+    SWITCHOVER = "the database switches over from {node}"
+    DATABASE = "the database crashes on {node}"
+    STALE = "the database returns on {node} as a stale primary"
+
+
+_OF_DATABASE: Final = (Kind.SWITCHOVER, Kind.DATABASE, Kind.STALE)
 
 
 @final
@@ -55,6 +62,12 @@ class Failure(NamedTuple):
         """Whether one node fails."""
         return len(self.nodes) == 1
 
+    def is_possible(self, primary: Node | None) -> bool:
+        """Return whether it can happen while the database has its primary on *primary*."""
+        if self.kind is Kind.SWITCHOVER:
+            return primary in self.nodes
+        return self.kind is not Kind.STALE or primary not in self.nodes
+
     def track_of(self, member: Member) -> Track | None:
         """Return the entry with which *member* tracks the failing object, if it does."""
         what = self.track, self.name
@@ -66,6 +79,8 @@ class Failure(NamedTuple):
         """Return whether clients of *member* get no answer until the repair."""
         if member.node not in self.nodes or self.kind is Kind.CRASH:
             return False
+        if self.kind in _OF_DATABASE:
+            return False  # clients depend on where the primary is
         if self.kind is Kind.SILENT_LINK:
             return self.name in member.needed_links
         if self.kind is Kind.START:
@@ -75,9 +90,25 @@ class Failure(NamedTuple):
         return bool(self.track_of(member)) or (self.kind is Kind.LINK and self.name in member.links)
 
 
+@final
+class _Result(NamedTuple):
+    """A new status of a tracked object, *after* seconds since the failure."""
+
+    after: float
+    node: Node
+    track: Track
+    status: Status
+
+
 def failures_of(part: Partition) -> Iterator[Failure]:
     """Yield each single failure that concerns *part*, then the checks that fail on all nodes."""
-    single = [failure for node in part.nodes for failure in _failures_of_node(part, node)]
+    roles = role_tracks(part)
+    single = [
+        failure
+        for node in part.nodes
+        for failure in _failures_of_node(part, node, roles.get(node, []))
+    ]
+    yield from (Failure(kind, (node,)) for node in roles for kind in _OF_DATABASE if len(roles) > 1)
     yield from single
     checks = Counter(
         (failure.name, failure.track) for failure in single if failure.kind is Kind.TRACK
@@ -87,10 +118,13 @@ def failures_of(part: Partition) -> Iterator[Failure]:
             yield Failure(Kind.TRACK, part.nodes, name, kind)
 
 
-def _failures_of_node(part: Partition, node: Node) -> Iterator[Failure]:
+def _failures_of_node(part: Partition, node: Node, roles: list[Track]) -> Iterator[Failure]:
     members = [member for member in part.members if member.node is node]
     tracked = {
-        (track.id.name, track.id.kind): None for member in members for track in member.tracks
+        (track.id.name, track.id.kind): None
+        for member in members
+        for track in member.tracks
+        if track not in roles
     }
     links = {name for name, kind in tracked if kind is TrackKind.INTERFACE}
     for member in members:
@@ -113,7 +147,7 @@ def _failures_of_node(part: Partition, node: Node) -> Iterator[Failure]:
         yield Failure(whole, (node,))
 
 
-def fail(failure: Failure, part: Partition, simulation: Simulation) -> None:
+def fail(failure: Failure, part: Partition, simulation: Simulation) -> None:  # noqa: C901 - one case a kind
     """Let *failure* happen, and wait until the routers have been informed."""
     node = failure.nodes[0]
     match failure.kind:
@@ -136,6 +170,9 @@ def fail(failure: Failure, part: Partition, simulation: Simulation) -> None:
             simulation.kill(node)
             simulation.remove_addresses(node, resign=False)
             _time_out(watchers, simulation)
+            _play_in_order(_promotion(node, simulation), simulation)
+        case Kind.SWITCHOVER | Kind.DATABASE | Kind.STALE:
+            _play_in_order(_new_roles(failure, simulation), simulation)
         case Kind.STOP:
             simulation.stop(node)
         case Kind.CRASH:
@@ -165,8 +202,46 @@ def repair(failure: Failure, part: Partition, simulation: Simulation) -> None:
             simulation.start(node)
         case Kind.SERVERS | Kind.CRASH:
             pass
+        case Kind.SWITCHOVER | Kind.DATABASE | Kind.STALE:
+            for track in simulation.roles[node]:
+                simulation.set_status(node, track.id, role_status(track, is_primary=False))
         case _:
             assert_never(failure.kind)
+
+
+def _new_roles(failure: Failure, simulation: Simulation) -> list[_Result]:
+    """Return the results that follow a failure of the database."""
+    node = failure.nodes[0]
+    if failure.kind is Kind.STALE:
+        return _as_primary(node, simulation)
+    results = []
+    for track in simulation.roles[node]:
+        is_silent = failure.kind is Kind.DATABASE and track.primary_only
+        status = FAILED if is_silent else role_status(track, is_primary=False)
+        results.append(_Result(node.notice_time(track.id), node, track, status))
+    return results + _promotion(node, simulation)
+
+
+def _promotion(lost: Node, simulation: Simulation) -> list[_Result]:
+    """If *lost* has the primary, promote the next node at once; return the results there."""
+    nodes = [*simulation.roles]
+    if lost is not simulation.primary or lost not in nodes or len(nodes) == 1:
+        return []
+    simulation.primary = nodes[(nodes.index(lost) + 1) % len(nodes)]
+    return _as_primary(simulation.primary, simulation)
+
+
+def _as_primary(node: Node, simulation: Simulation) -> list[_Result]:
+    return [
+        _Result(node.rise_time(track.id), node, track, role_status(track, is_primary=True))
+        for track in simulation.roles[node]
+    ]
+
+
+def _play_in_order(results: list[_Result], simulation: Simulation) -> None:
+    for after, node, track, status in sorted(results, key=lambda result: result.after):
+        simulation.wait(after - simulation.elapsed)
+        simulation.set_status(node, track.id, status)
 
 
 def _resource(failure: Failure) -> ResourceConfig:

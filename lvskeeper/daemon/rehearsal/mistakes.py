@@ -17,9 +17,11 @@ from lvskeeper.daemon.rehearsal.layout import AddressSet
 from lvskeeper.daemon.rehearsal.node import Member, status_of, takes_any_number
 from lvskeeper.daemon.rehearsal.places import Place
 from lvskeeper.daemon.rehearsal.play import Outcome, SimulationResult
+from lvskeeper.daemon.rehearsal.roles import follows_primary, role_tracks
 from lvskeeper.units import NO_ADDRESS, format_address
 
 _SOURCE: Final = ("unicast_src_ip", "mcast_src_ip")
+_LOWER_IT: Final = "Let the same failure lower the priority below that of the other director."
 
 
 @final
@@ -56,8 +58,9 @@ def mistakes_of(played: SimulationResult) -> Iterator[Mistake]:
         for address_set in played.part.sets
         for mistake in _without_failure(played, address_set)
     ]
-    yield from always
-    if any(mistake.code is Code.NO_AGREEMENT for mistake in always):
+    on_replica = [*_on_replica(played)]
+    yield from (*always, *on_replica)
+    if on_replica or any(mistake.code is Code.NO_AGREEMENT for mistake in always):
         return
     for outcome in played.outcomes:
         shared = len(outcome.addresses.members) > 1
@@ -70,6 +73,24 @@ def mistakes_of(played: SimulationResult) -> Iterator[Mistake]:
 def names(members: tuple[Member, ...]) -> str:
     """Return the nodes of *members* as text."""
     return " and ".join(member.node.name for member in members) or "no director"
+
+
+def _on_replica(played: SimulationResult) -> Iterator[Mistake]:
+    """Yield the peers without ``primary_only`` whose files allow the addresses on a replica."""
+    roles = role_tracks(played.part)
+    for addresses in filter(follows_primary, played.part.sets):
+        for member in addresses.members:
+            effect = f"{member.node} can get {addresses} while it is a replica"
+            tracks = roles[member.node]
+            if not tracks:
+                message = f"{effect}: it does not track the role of the database"
+                advice = "Track the check or script with primary_only there too, by the same name."
+                yield Mistake(Code.NO_SERVICE, addresses, Place(member), message, advice)
+            elif all(track.weight or track.impairs for track in tracks):
+                message = f"{effect}: {tracks[0].id} has a weight"
+                advice = "Remove the weight. Add primary_only, unless keepalived reads this file."
+                place = Place(member, track=tracks[0].id)
+                yield Mistake(Code.NO_SERVICE, addresses, place, message, advice)
 
 
 def _missing_resource(addresses: AddressSet) -> Iterator[Mistake]:
@@ -191,7 +212,25 @@ def _after_failure(played: SimulationResult, outcome: Outcome) -> Mistake | None
         return _stranded_gateway(outcome, outcome.stranded_gateway)
     if failure.kind is Kind.SERVERS:
         return None
+    if outcome.primary is not None:
+        return _misses_primary(outcome, failed_member)
     return _missing_failover(played, outcome, failed_member)
+
+
+def _misses_primary(outcome: Outcome, failed_member: Member) -> Mistake | None:
+    """Return why the addresses are not on the primary, unless the primary itself has failed."""
+    if outcome.failure.kind is Kind.STALE and failed_member in outcome.holders:
+        return _shown_by(
+            outcome,
+            Code.NO_SERVICE,
+            Place(failed_member, ("priority",)),
+            text=f"it draws {outcome.addresses} from the real primary, because it preempts",
+            advice="Add primary_only there. For keepalived, write `nopreempt`, `state BACKUP` and "
+            f"a priority below {OWNER}.",
+        )
+    if outcome.outage == inf and outcome.primary not in outcome.failure.nodes:
+        return _no_healthy_holder(outcome, failed_member)
+    return None
 
 
 def _missing_failover(
@@ -265,14 +304,17 @@ def _stays(played: SimulationResult, outcome: Outcome, track: Track, able: list[
     holder, other = outcome.holders[0], max(able, key=lambda member: outcome.priorities[member])
     low, high = outcome.priorities[holder], outcome.priorities[other]
     # A tracked virtual server never fails on all nodes, so its FAULT costs nothing.
-    without = edits.weight(track, 0, impairs=track.id.kind is not TrackKind.SERVICE)
-    if track.id.kind is not TrackKind.SERVICE:
+    # With any weight for the role of a database, a replica can get the addresses.
+    tests_role = track.id in holder.node.role_tests
+    impairs = track.id.kind is not TrackKind.SERVICE and not tests_role
+    without = edits.weight(track, 0, impairs=impairs)
+    if impairs:
         without = without._replace(drawback="keepalived does not know this value.")
     gap = min(_without(holder, track) - _without(other, track) + 1, MAX_TERM)
     possible = [without]
-    if gap > 0:
+    if gap > 0 and not tests_role:
         possible.insert(0, edits.weight(track, gap if track.reverse else -gap))
-    advice = "Let the same failure lower the priority below that of the other director."
+    advice = "Remove the weight." if tests_role else _LOWER_IT
     if outcome.failure.kind is Kind.SERVICE and not has_reporting_peer(
         outcome.failure, played.part
     ):

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.config.builder.origin import Origin
 from lvskeeper.config.model.config import Config
+from lvskeeper.config.model.database_roles import unmarked_role_tests
 from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.core.vrrp.links.spec import Unit
 from lvskeeper.core.vrrp.tracking.priority import Status, Track, TrackId, TrackKind
@@ -74,6 +75,22 @@ class Node:
     def links(self) -> set[str]:
         """The links of all its instances."""
         return {name for unit in self.units.values() for name in unit.links}
+
+    @cached_property
+    def role_tests(self) -> set[TrackId]:
+        """The tracked objects that plainly test the role of a database, without the keyword."""
+        vrrp = self.config.vrrp
+        return {
+            TrackId(kind, name)
+            for kind in (TrackKind.SCRIPT, TrackKind.CHECK)
+            for name in (unmarked_role_tests(vrrp, kind.value) if vrrp else ())
+        }
+
+    def rise_time(self, track: TrackId) -> float:
+        """Return the longest delay, in seconds, until a failed script or check passes again."""
+        blocks = self.spec.scripts if track.kind is TrackKind.SCRIPT else self.spec.checks
+        spec = next(block.spec for block in blocks if block.name == track.name)
+        return spec.rise * spec.interval + SCRIPT_RESULT_DELAY
 
     def notice_time(self, track: TrackId) -> float:
         """Return the longest delay, in seconds, until the instances notice a failure of *track*."""

@@ -10,6 +10,7 @@ from lvskeeper.daemon.rehearsal.failures import Failure, Kind, fail, failures_of
 from lvskeeper.daemon.rehearsal.layout import AddressSet, Partition
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node
+from lvskeeper.daemon.rehearsal.roles import follows_primary
 from lvskeeper.daemon.rehearsal.simulation import Entry, Saved, Simulation
 
 
@@ -36,6 +37,8 @@ class Outcome(NamedTuple):
     """Virtual services that the new master does not have."""
     stranded_gateway: AddressSet | None = None
     """Addresses that the new master needs for replies, and does not have."""
+    primary: Node | None = None
+    """If the addresses follow a database: the node that has its primary after the failure."""
 
 
 @final
@@ -48,18 +51,20 @@ class SimulationResult:
         self._simulation = Simulation(part, self.network)
         self.stable = True
         """Whether the routers keep their states while nothing fails."""
-        saved = {saved.holds: saved for saved in map(self._started, _start_orders(part))}
-        self.normal: Final = [*saved]
+        states = map(self._started, _start_orders(part))
+        saved = {(state.holds, state.primary): state for state in states}
+        self.normal: Final = [holds for holds, _ in saved]
         """The instances that have their addresses while nothing fails, in each possible state."""
         self.failures: Final = [*failures_of(part)]
         self.outcomes: Final[list[Outcome]] = []
         for state in saved.values():
             for failure in self.failures:
-                self.outcomes.extend(self._play(failure, state))
+                if failure.is_possible(state.primary):
+                    self.outcomes.extend(self._play(failure, state))
                 progress()
 
-    def _started(self, order: Iterable[Node]) -> Saved:
-        simulation = Simulation(self.part, self.network)
+    def _started(self, order: tuple[Node, ...]) -> Saved:
+        simulation = Simulation(self.part, self.network, order[0])
         for node in order:
             simulation.start(node)
             self.stable &= simulation.run_until_stable()
@@ -86,7 +91,9 @@ class SimulationResult:
                 continue
             members, story = addresses.members, _story(addresses, log)
             before = tuple(member for member in members if member in state.holds)
-            able = [member for member in members if not failure.disables(member)]
+            primary = simulation.primary if follows_primary(addresses) else None
+            serving = [member for member in members if primary in {None, member.node}]
+            able = [member for member in serving if not failure.disables(member)]
             missing = _missing_services(addresses, before, holders[addresses])
             stranded = self._stranded_gateway(addresses, state.holds, holders)
             has_no_end = missing or stranded or disturbed & {*members}
@@ -97,13 +104,14 @@ class SimulationResult:
                 holders=holders[addresses],
                 after=self._reachable(addresses),
                 outage=inf if has_no_end else _outage(story, able, state.holds, 0.0),
-                outage_after=_outage(_story(addresses, simulation.log), members, held, middle),
+                outage_after=_outage(_story(addresses, simulation.log), serving, held, middle),
                 priorities={
                     member: priorities[member] for member in members if member in priorities
                 },
                 story=story,
                 missing_services=missing,
                 stranded_gateway=stranded,
+                primary=primary,
             )
 
     def _reachable(self, addresses: AddressSet) -> tuple[Member, ...]:

@@ -6,7 +6,7 @@ from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
-from lvskeeper.core.vrrp.tracking.priority import TrackKind
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.daemon.rehearsal.edits import Edit, edited
 from lvskeeper.daemon.rehearsal.failures import Failure, Kind
 from lvskeeper.daemon.rehearsal.layout import AddressSet, parts_of
@@ -64,6 +64,8 @@ class Rehearsal:
         lost: dict[Failure, dict[AddressSet, None]] = {}
         unreached: dict[AddressSet, None] = {}
         for outcome in self.outcomes:
+            if outcome.primary or _tests_role(outcome.failure):
+                continue
             if not outcome.failure.single and not outcome.holders:
                 lost.setdefault(outcome.failure, {})[outcome.addresses] = None
             elif outcome.failure.kind is Kind.SERVERS and len(outcome.addresses.members) > 1:
@@ -77,7 +79,24 @@ class Rehearsal:
                 f"if only the master cannot reach the real servers, it keeps {listed(unreached)}; "
                 "track_virtual_server lets another director take over"
             )
-        return [*self.left_out, *notes, *self._silent_links(), *self._ungrouped()]
+        return [*self.left_out, *self._roles(), *notes, *self._silent_links(), *self._ungrouped()]
+
+    def _roles(self) -> Iterator[str]:
+        """Yield what the simulation assumes of a database."""
+        if following := {outcome.addresses: None for outcome in self.outcomes if outcome.primary}:
+            yield (
+                f"only a promotion moves {listed(following)}: add the time that the database needs "
+                "for it. If only lvskeeper, a link or another tracked object fails on the primary, "
+                "clients get no answer until the repair or a promotion"
+            )
+        failures = (failure for played in self._played for failure in played.failures)
+        for name in dict.fromkeys(map(_tests_role, failures)):
+            if name:
+                yield (
+                    f"{name} seems to pass only on the primary of a database, but was simulated as "
+                    "passing everywhere; give it `primary_only` and no weight, as "
+                    "docs/guides/database.md shows"
+                )
 
     def _ungrouped(self) -> Iterator[str]:
         """Yield a note if a link moves only one side of what may be a router."""
@@ -96,7 +115,8 @@ class Rehearsal:
 
     def _silent_links(self) -> Iterator[str]:
         """Yield a note if a silent link causes an outage although another node could serve."""
-        lasting = [outcome for outcome in self.outcomes if outcome.outage == inf]
+        ordinary = (outcome for outcome in self.outcomes if outcome.primary is None)
+        lasting = [outcome for outcome in ordinary if outcome.outage == inf]
         anyway = {outcome.addresses for outcome in lasting if outcome.failure.kind is Kind.POWER}
         found = [
             outcome
@@ -123,6 +143,12 @@ class Rehearsal:
 def listed(items: Iterable[object]) -> str:
     """Return the first of *items* as text, and the number of the others."""
     return in_words([str(item) for item in items])
+
+
+def _tests_role(failure: Failure) -> TrackId | None:
+    """Return the object that fails, if it plainly tests a role without ``primary_only``."""
+    track = TrackId(failure.track, failure.name) if failure.track else None
+    return track if any(track in node.role_tests for node in failure.nodes) else None
 
 
 def _is_off(mistake: Mistake, off: Collection[str]) -> bool:

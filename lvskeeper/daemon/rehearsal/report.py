@@ -113,8 +113,9 @@ def worse(old: Rehearsal, new: Rehearsal) -> Iterator[str]:
     """Yield the failures after which clients wait longer in *new*, and the new mistakes."""
     before, after = _outages(old), _outages(new)
     found: dict[tuple[str, str, str], list[str]] = {}
-    for (failure, address), outage in after.items():
-        if outage > (earlier := before.get((failure, address), inf)):
+    for key, outage in after.items():
+        if outage > (earlier := before.get(key, inf)):
+            failure, address, _ = key
             found.setdefault((failure, seconds(outage), seconds(earlier)), []).append(address)
     for (failure, now, then), addresses in found.items():
         yield f"if {failure}, {listed(addresses)} has no service: {now} instead of {then}"
@@ -126,14 +127,17 @@ def worse(old: Rehearsal, new: Rehearsal) -> Iterator[str]:
     )
 
 
-def _outages(rehearsal: Rehearsal) -> dict[tuple[str, str], float]:
-    """Return the longest outage of each address after each failure, from any normal state."""
-    found: dict[tuple[str, str], float] = {}
+def _outages(rehearsal: Rehearsal) -> dict[tuple[str, str, bool], float]:
+    """Return the longest outage of each address after each failure, from any normal state.
+
+    Without ``primary_only``, a replica counts as serving. So the key says whether it is there.
+    """
+    found: dict[tuple[str, str, bool], float] = {}
     for outcome in rehearsal.outcomes:
         # A check that fails on all nodes stops the service in any case, so skip it.
         if outcome.failure.single:
             for address in outcome.addresses.addresses:
-                key = str(outcome.failure), format_address(address)
+                key = str(outcome.failure), format_address(address), bool(outcome.primary)
                 found[key] = max(found.get(key, 0.0), round(outcome.outage, 1))
     return found
 

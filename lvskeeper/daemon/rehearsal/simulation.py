@@ -19,6 +19,7 @@ from lvskeeper.core.vrrp.tracking.priority import FAILED, HEALTHY, Status, Track
 from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
+from lvskeeper.daemon.rehearsal.roles import role_status, role_tracks
 from lvskeeper.daemon.rehearsal.watching import Watching
 
 if TYPE_CHECKING:
@@ -46,13 +47,17 @@ class Saved(NamedTuple):
     now: float
     routers: dict[Node, Start]
     holds: frozenset[Member]
+    primary: Node | None
 
 
 @final
 class Simulation:
-    """All nodes of *part*, at first without power."""
+    """All nodes of *part*, at first without power; a database has its primary on *first*."""
 
-    def __init__(self, part: Partition, network: Network) -> None:
+    def __init__(self, part: Partition, network: Network, first: Node | None = None) -> None:
+        self.roles: Final = role_tracks(part)
+        self.primary = first if self.roles else None
+        """The node that has the primary of the database, if the addresses follow one."""
         self._network: Final = network
         self._members: Final[dict[Node, dict[InstanceKey, Member]]] = {}
         for member in part.members:
@@ -82,14 +87,14 @@ class Simulation:
     def save(self) -> Saved:
         """Return the present state."""
         routers = {node: router.checkpoint(self._now) for node, router in self.routers.items()}
-        return Saved(self._now, routers, frozenset(self.holds))
+        return Saved(self._now, routers, frozenset(self.holds), self.primary)
 
     def restore(self, saved: Saved) -> None:
         """Return to a saved state, with an empty log."""
         self.routers = {node: Router.resume(start) for node, start in saved.routers.items()}
         self._now = self._began = saved.now
         self._changed = -inf
-        self.holds, self.log = set(saved.holds), {}
+        self.holds, self.primary, self.log = set(saved.holds), saved.primary, {}
         self.down.clear()
         self._watching = None
 
@@ -109,6 +114,8 @@ class Simulation:
             for member in members
             for track in member.tracks
         }
+        for track in self.roles.get(node, ()):
+            statuses[track.id] = role_status(track, is_primary=node is self.primary)
         faults = {
             member.config.spec.key: [Fault(FaultKind.NO_PEER)]
             for member in members
@@ -205,7 +212,8 @@ class Simulation:
     def wait(self, seconds: float) -> None:
         """Let *seconds* pass."""
         end = self._now + max(seconds, 0.0)
-        if self._run(end):
+        # Without a master, a replica counts the time in which it receives no advert.
+        if self._run(end) and any(member.node in self.routers for member in self.holds):
             self._began -= end - self._now
         else:
             self._now = end

@@ -24,6 +24,8 @@ def peer_notes(config: Config) -> list[str]:
 
 def _demands(member: Member) -> Iterator[tuple[str, str]]:
     spec, group = member.config.spec, member.node.groups.get(member.name)
+    if spec.primary_only:  # no priority moves its addresses
+        return
     tracks = spec.tracks
     if group:
         tracks = in_group(tracks, group.spec.tracks, weights=group.spec.tracking_weight)
@@ -32,7 +34,7 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
     for track in tracks:
         lowered = total - _term(track, failed=False) + _term(track, failed=True)
         fitting = _fitting(spec.priority, Term(track.id, total), Term(track.id, lowered))
-        if fitting is None or takes_any_number(track):
+        if fitting is None or takes_any_number(track) or track.id in member.node.role_tests:
             continue
         span = f"{fitting[0]} to {fitting[-1]}" if len(fitting) > 1 else str(spec.priority)
         demand = f"only if the peer has the same weights, priority {span} and no nopreempt"
