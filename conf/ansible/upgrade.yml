@@ -4,6 +4,23 @@
   any_errors_fatal: true
   tasks:
     - ansible.builtin.import_tasks: tasks/roles.yml
+
+    - name: Ask for the instances
+      ansible.builtin.command: lvskeeper status vrrp -o json
+      register: vrrp
+      check_mode: false
+      changed_when: false
+
+    - name: Refuse directors whose VIP follows a database
+      ansible.builtin.assert:
+        that: not instances | selectattr("primary_only", "defined") | selectattr("primary_only") | list
+        fail_msg: >-
+          Nothing was changed. With primary_only, the database must move first, and this playbook cannot
+          do that. Work on the replica by hand, switch the database over, and then work on the old primary.
+        quiet: true
+      vars:
+        instances: "{{ ((vrrp.stdout or '{}') | from_json).instances | default([]) }}"
+
     - ansible.builtin.import_tasks: tasks/ready.yml
       vars: {options: "--limit {{ trial_time }}"}
     - ansible.builtin.import_tasks: tasks/package.yml

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Iterator, Sequence
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.daemon.specs.router import TrackedCheck
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.observe.status.check_advice import check_advice
@@ -21,6 +22,8 @@ def vrrp_checks(needs: Needs) -> Iterator[Finding]:
             yield problem("checks", f"{name} cannot run: {reason}")
         elif well:
             yield ok("checks", f"{name} passes")
+        elif check.spec.primary_only and diagnosis and diagnosis.cause == Cause.OTHER_ANSWER:
+            yield ok("checks", f"{name} finds a replica here: {reason}")
         else:
             advice = check_advice(diagnosis, vips=vips) or "repair the service, or the check"
             yield warning("checks", f"{name} fails: {reason}", f"({advice})")

@@ -16,6 +16,7 @@ def weights(instances: Iterable[InstanceView]) -> Iterator[Finding]:
         (instance, track)
         for instance in instances
         if instance.state == "BACKUP" and instance.master and not instance.impairments
+        if not instance.primary_only  # `check` reports such weights
         for track in instance.tracks
         if _counts(track)
     ]

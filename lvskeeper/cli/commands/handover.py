@@ -45,15 +45,16 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_reason(parser)
     add_daemon(parser)
     parser.epilog = (
-        "In a pair, it asks whether the peer is ready, and returns when the peer is master and "
-        "has started its resources. This "
-        "director then takes over only if the peer fails. In a cluster, it removes the addresses "
-        "of `announce` and `vip_bind_dev`, so that the routers send all clients to other nodes; "
-        "make sure that another node serves them. Then it waits until the director has forwarded "
-        "no packet for 5 seconds. A handover survives reloads and restarts of the daemon. It ends "
-        "with --cancel, or when the machine has rebooted. Exit status: 0 done, 8 the peer is not "
-        "ready or cannot start a resource, 10 clients still use the director after the limit, "
-        "or a resource does not stop."
+        "In a pair, it asks whether the peer is ready, and returns when the peer is master and has "
+        "started its resources. This director then takes over only if the peer fails. With "
+        "`primary_only`, it refuses on the primary, also with --force: the database must move "
+        "first. In a cluster, it removes the addresses of `announce` and `vip_bind_dev`, so that "
+        "the routers send all clients to other nodes; make sure that another node serves them. "
+        "Then it waits until the director has forwarded no packet for 5 seconds. A handover "
+        "survives reloads and restarts of the daemon. It ends with --cancel, or when the machine "
+        "has rebooted. Exit status: 0 done, 8 the peer is not ready or cannot start a resource, or "
+        "this is the primary, 10 clients still use the director after the limit, or a resource "
+        "does not stop."
     )
 
 
@@ -132,7 +133,9 @@ def _of_pair(
     if args.output != "text":
         print_json({"changed": changed, "ready": ready, "progress": now})
     elif args.cancel:
-        print("the handover has ended; the priorities decide which director is master")
+        follows = all(instance.primary_only for instance in now.instances)
+        decides = "the database decides" if follows else "the priorities decide"
+        print(f"the handover has ended; {decides} which director is master")
     else:
         print(*_pair_lines(now, ready=ready), sep="\n")
     if stuck:

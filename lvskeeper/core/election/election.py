@@ -445,7 +445,9 @@ class Election:
         if all(self._peers.has_master(member.key, now) for member in members):
             waits += flaps
         wait = next(filter(None, waits), link_wait)
-        order, fallen = seats[0].handover, seats[0].fall.of(first, now)
+        # With `primary_only`, an order would let a stale primary outrank the real one.
+        order = None if first.spec.primary_only else seats[0].handover
+        fallen = seats[0].fall.of(first, now)
         _set_membership(self._fallen, first.key, is_member=bool(fallen))
         is_master = first.state is State.MASTER
         for member, seat in zip(members, seats, strict=True):
@@ -475,8 +477,9 @@ class Election:
             _set_membership(self._active, key, is_member=asks)
             standing = None
             if asks or evidence is not None:
-                peers = self._peers.compared(member, own, seat.handover, now)
-                may_resign = seat.handover is not None and seat.handover.may_resign(peers)
+                its_order = seat.handover if order else None
+                peers = self._peers.compared(member, own, its_order, now)
+                may_resign = its_order is not None and its_order.may_resign(peers)
                 standing = Standing(own, peers, lost if member is first else "", may_resign)
                 if may_have_ended(member, standing):
                     yield out.Recheck(key)

@@ -75,7 +75,8 @@ def explain_instance(instance: InstanceView, router: RouterView, delay: float = 
             because, changes = _init(instance), _init_changes(instance)
     if instance.handover is not None:
         because = (*because, Reason(f"it was {order_text(instance.handover, delay)}"))
-        changes = (*changes, _cure(FaultKind.HANDOVER.value, FaultKind.HANDOVER))
+        if not instance.primary_only:  # then the order moves no address
+            changes = (*changes, _cure(FaultKind.HANDOVER.value, FaultKind.HANDOVER))
     because = (
         *because,
         *_in_kernel(instance),

@@ -15,10 +15,15 @@ def order_text(order: HandoverView, delay: float = 0.0) -> str:
 
 def handover_lines(instances: Iterable[InstanceView], delay: float = 0.0) -> Iterator[str]:
     """Yield a line for each order, and for the instances that are master despite it."""
-    found: dict[tuple[HandoverView, bool], list[str]] = {}
+    found: dict[tuple[HandoverView, str], list[str]] = {}
     for instance in instances:
         if instance.handover is not None:
-            found.setdefault((instance.handover, instance.held), []).append(instance.name)
-    for (order, held), names in found.items():
-        state = "master until a peer is ready" if held else "master only if the peer fails"
+            found.setdefault((instance.handover, _when_master(instance)), []).append(instance.name)
+    for (order, state), names in found.items():
         yield f"{order_text(order, delay)}: {in_words(names)}, {state}"
+
+
+def _when_master(instance: InstanceView) -> str:
+    if instance.primary_only:
+        return "master whenever it is the primary"
+    return "master until a peer is ready" if instance.held else "master only if the peer fails"

@@ -6,9 +6,10 @@ from typing import Final, final
 
 import msgspec
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.observe.views.router import InstanceView, RouterView
+from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 from lvskeeper.observe.views.snapshot import ServedChange
 
 EXTRA_ELECTION_DELAY: Final = 1.5
@@ -62,7 +63,7 @@ def served_instances(view: RouterView) -> list[Served]:
     return [
         Served(
             name=instance.name,
-            state=instance.state,
+            state=instance.role,
             provides=instance.addresses,
             here=instance.state == "MASTER",
             available=instance.state == "MASTER"
@@ -81,7 +82,7 @@ def served_instances(view: RouterView) -> list[Served]:
 
 
 def _is_decided(instance: InstanceView) -> bool:
-    if instance.pending:
+    if instance.pending or any(map(_becomes_replica, instance.tracks)):
         return False
     if instance.state == "BACKUP":
         takes_over = (
@@ -93,6 +94,12 @@ def _is_decided(instance: InstanceView) -> bool:
     if instance.is_replica:
         return bool(instance.advertising) or instance.masterless_for is not None
     return instance.state in {"MASTER", "FAULT"}
+
+
+def _becomes_replica(track: TrackView) -> bool:
+    """Return whether the last answer came before a reload added ``primary_only``."""
+    says_no = track.diagnosis is not None and track.diagnosis.cause == Cause.OTHER_ANSWER
+    return track.primary_only and track.well is False and says_no and not track.is_replica
 
 
 def _why_not_master(instance: InstanceView) -> str:

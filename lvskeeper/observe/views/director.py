@@ -482,6 +482,7 @@ class HandedInstance(Struct, frozen=True):
     is_stopping: bool = False
     """Whether a resource may still run here, although another director is master."""
     stop_has_failed: bool = False
+    primary_only: bool = False
 
 
 @final

@@ -163,3 +163,16 @@ def test_only_a_command_repeats_its_question_for_older_versions(old_too, frames)
     lb.election.query([KEY], lb.now, old_too=old_too)
     again = lb.election.query([KEY], lb.now, old_too=old_too)
     assert [sent.message.unsummed for sent in again] == frames
+
+
+@pytest.mark.parametrize("primary_only", [False, True])
+def test_with_primary_only_an_order_gives_a_second_primary_nothing(primary_only):
+    lb = elected(primary_only=primary_only).hand_over(leave=True, unchecked=True).answer()
+    assert lb.election.is_handed_over(KEY)
+    assert lb.ask().condition.handed_over is not primary_only
+    assert (lb.instance.priority == 100) is primary_only
+
+
+def test_with_primary_only_an_order_assumes_no_peer_for_an_impaired_master():
+    lb = elected(primary_only=True).track(IMPAIRING).hand_over(leave=True, unchecked=True)
+    assert (lb.instance.standing.peers, lb.instance.standing.may_resign) == ((), False)

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from lvskeeper.core.election.handover import Terms
 from lvskeeper.core.election.peers import Doubt
+from lvskeeper.core.election.primaries import is_replica
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.ipc.requests import GetHandover, OrderHandover, Request, RequestError
@@ -135,15 +136,45 @@ class HandoverOrders(Component):
         if request.cancel:
             self._cancel(request.instances, by, if_needed=request.if_needed)
         else:
-            masters = filter(self._instances.is_master, self._chosen(request.instances))
-            doubts = await self._inquiry.doubts([*masters])
-            notes = tuple(map(escape_controls, self._sentences(doubts)))
+            chosen = self._chosen(request.instances)
+            self._refuse_on_primary(chosen)
+            doubts = await self._inquiry.doubts([*filter(self._instances.is_master, chosen)])
+            sentences = *self._sentences(doubts), *self._without_primary(request.instances)
+            notes = tuple(map(escape_controls, sentences))
             if notes and not request.force:
                 hint = "Nothing was changed. To hand over anyway, add --force."
                 raise RequestError("refused", "; ".join(notes), hint)
             self._begin(request, by, doubts)
         self._store()
         return self._progress(notes)
+
+    def _refuse_on_primary(self, keys: Collection[InstanceKey]) -> None:
+        """Refuse even ``--force``: no replica may take the addresses."""
+        machines = [self._instances.machines[key] for key in keys]
+        primaries = [
+            machine.spec.name
+            for machine in machines
+            if machine.spec.primary_only and machine.state in {State.MASTER, State.BACKUP}
+        ]
+        if not primaries:
+            return
+        message = f"this is the primary for {in_words(primaries)}, so the database must move first"
+        hint = "Nothing was changed. Switch the database over, and run this command again."
+        if others := [machine.spec.name for machine in machines if not machine.spec.primary_only]:
+            hint += f" To hand over only {in_words(others)}, name each in the command."
+        raise RequestError("refused", escape_controls(message), escape_controls(hint))
+
+    def _without_primary(self, names: Collection[str]) -> Iterator[str]:
+        """Yield a doubt if the database may be about to promote this machine."""
+        now, instances = self._loop.time(), self._instances
+        lacking = [
+            machine.spec.name
+            for machine in map(instances.machines.__getitem__, self._chosen(names))
+            if machine.spec.primary_only and not instances.runtimes[machine.key].living_master(now)
+            if machine.state is State.INIT or is_replica(instances.unit(machine.key))
+        ]
+        if lacking:
+            yield f"no master advertises {in_words(lacking)}, so the database may need this replica"
 
     def _sentences(self, doubts: Collection[Doubt]) -> Iterator[str]:
         found: dict[tuple[str, str], list[str]] = {}
@@ -224,7 +255,8 @@ class HandoverOrders(Component):
         now, instances = self._loop.time(), []
         for key, runtime in self._instances.runtimes.items():
             state = self._instances.state(key)
-            other = runtime.living_master(now) if state is State.BACKUP else None
+            is_following = runtime.config.spec.primary_only and state is not State.MASTER
+            other = runtime.living_master(now) if state is State.BACKUP or is_following else None
             order = self._order_of[key].view(now) if key in self._order_of else None
             master = format_address(other[0]) if other else ""
             down = self._instances.machines[key].master_down
@@ -236,7 +268,15 @@ class HandoverOrders(Component):
             )
             instances.append(
                 HandedInstance(
-                    runtime.name, state.value, master, order, down, starts, stops, is_late
+                    runtime.name,
+                    state.value,
+                    master,
+                    order,
+                    down,
+                    starts,
+                    stops,
+                    is_late,
+                    runtime.config.spec.primary_only,
                 )
             )
         first = next(filter(None, (instance.handover for instance in instances)), None)
