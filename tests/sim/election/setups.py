@@ -16,6 +16,8 @@ KEEPALIVED = "keepalived"
 """As a version: the current state machine, without any addition and without answers."""
 SERVICE = "service"
 """As a weight: `track_virtual_server` instead of a script."""
+ROLE = "primary_only"
+"""As a weight: that keyword in the `check`. Other versions have no weight, and `nopreempt`."""
 
 
 @dataclass(frozen=True)
@@ -66,11 +68,14 @@ class Setup:
         return replace(self, watch=False, waits=False, weight=weight, resources=())
 
     def text(self, number):
-        track = f"track_script {{\napp weight {self.weight}\n}}\n"
+        if self.weight == ROLE and self.versions[number - 1] != CURRENT:
+            return replace(self, weight="0", lines=f"{self.lines}\nnopreempt").text(number)
+        weight = "" if self.weight == ROLE else f" weight {self.weight}"
+        track = f"track_script {{\napp{weight}\n}}\n"
         text = 'vrrp_script app {\nscript "/bin/true"\n}\n'
         if self.check:
             track = track.replace("track_script", "track_check")
-            timing = self.check.replace(", ", "\n")
+            timing = self.check.replace(", ", "\n") + f"\n{ROLE}" * (self.weight == ROLE)
             text = f"vrrp_check app {{\n{timing}\nHTTP_GET {{\nurl {{\npath /\n}}\n}}\n}}\n"
         if self.weight == SERVICE:
             track = "track_virtual_server {\n192.0.2.100 80\n}\n"
