@@ -78,6 +78,12 @@ async def test_a_probe_with_tls_is_not_sent_to_ssl_get(context, answer, cause):
 
 
 @pytest.mark.asyncio
+@pytest.mark.parametrize("code", [301, 400, 401, 403, 404, 408, 429, 472, 500, 502, 503, 504])
+async def test_only_a_status_that_states_a_role_is_a_regular_answer(code):
+    assert (await cause_of(HTTP, status(code)) is Cause.OTHER_ANSWER) is (code in {429, 472, 503})
+
+
+@pytest.mark.asyncio
 async def test_a_server_that_wants_a_certificate_is_recognized(context):
     def refuse(listener):
         with listener.accept()[0] as plain, plain.dup() as kept:

@@ -8,6 +8,7 @@ from scapy.layers.dns import DNS, DNSQR, DNSRR
 from support.traffic.http_servers import answer, serving, tcp
 from support.traffic.single_probes import probed
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import (
     CheckKind,
     CheckSpec,
@@ -54,6 +55,15 @@ async def ask_server(exchange, serve):
 async def test_expected_answers(exchange: Exchange, reply: bytes) -> None:
     result = await ask(exchange, reply)
     assert result.ok, result
+
+
+@pytest.mark.parametrize(
+    ("reply", "cause"),
+    [(b"role:slave\r\n", Cause.OPEN_ANSWER), (b"-NOAUTH\r\n", Cause.ERROR_REPLY), (b"", None)],
+)
+async def test_a_timeout_after_an_answer_has_a_cause(reply, cause):
+    result = await ask(Exchange(b"INFO\r\n", b"role:master"), reply)
+    assert (result.phase, result.cause) == (Phase.TIMEOUT, cause)
 
 
 async def test_a_server_that_cannot_serve_is_down_with_its_own_words() -> None:

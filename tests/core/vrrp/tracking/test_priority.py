@@ -11,6 +11,7 @@ from lvskeeper.core.vrrp.states import Fault, FaultKind, IllegalTransitionError,
 from lvskeeper.core.vrrp.tracking.priority import (
     FAILED,
     HEALTHY,
+    REPLICA,
     UNKNOWN,
     Status,
     Track,
@@ -225,6 +226,24 @@ def outcomes(tracker: ScriptTracker, results: str) -> str:
 )
 def test_rise_and_fall(rise: int, fall: int, results: str, reported: str) -> None:
     assert outcomes(ScriptTracker(ScriptSpec(rise=rise, fall=fall), 0.0), results) == reported
+
+
+@pytest.mark.parametrize(
+    ("results", "reported"),
+    [
+        ("n-n--n", "rrrrdr"),  # a failure needs `fall`, and the next answer ends it
+        ("+nn++", "uurru"),
+        ("+-n", "uur"),  # both count for `fall`
+        ("+??", "uud"),  # a check that cannot run must not keep the VIP
+    ],
+)
+def test_with_primary_only_a_no_is_no_failure(results, reported):
+    tracker, found = ScriptTracker(ScriptSpec(rise=2, fall=2, primary_only=True), 0.0), ""
+    for result in results:
+        tracker.on_timer(now := tracker.deadline())
+        tracker.on_exit(now, well=None if result == "?" else result == "+", says_no=result == "n")
+        found += {HEALTHY: "u", REPLICA: "r", FAILED: "d"}[tracker.status]
+    assert found == reported
 
 
 def test_init_fail_needs_a_rise() -> None:
