@@ -16,6 +16,7 @@ from support.paths import ROOT
 from support.traffic.single_probes import probed
 from support.waiting import wait_until
 
+from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.spec import Exchange
 from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.specs.director_message import read_director
@@ -109,19 +110,20 @@ def test_postgresql_fails_while_it_shuts_down(folder):
 
 
 @pytest.mark.parametrize(
-    ("options", "serves"),
+    ("options", "cause"),
     [
-        (["--requirepass", "change-me"], True),
-        (["--requirepass", "other"], False),
-        (["--requirepass", "change-me", "--replicaof", "127.0.0.1", "1"], False),
-        (["--rename-command", "AUTH", "", "--replicaof", "127.0.0.1", "1"], False),
+        (["--requirepass", "change-me"], None),
+        (["--requirepass", "other"], Cause.ERROR_REPLY),
+        (["--requirepass", "change-me", "--replicaof", "127.0.0.1", "1"], Cause.OTHER_ANSWER),
+        (["--rename-command", "AUTH", "", "--replicaof", "127.0.0.1", "1"], Cause.ERROR_REPLY),
     ],
 )
-def test_only_a_master_of_redis_serves_and_no_reason_has_the_password(folder, options, serves):
+def test_only_a_master_of_redis_serves_and_no_reason_has_the_password(folder, options, cause):
     with running("redis-server", "--dir", folder, "--protected-mode", "no", *options):
         wait_until(lambda: "refused" not in ask(6379).detail)
         result = ask(6379)
-    assert result.ok is serves
+    assert (result.ok, result.cause) == (cause is None, cause)
+    assert "timed out" not in result.detail
     assert "chan" not in result.detail
 
 
