@@ -23,7 +23,9 @@ from support.observe.tracing import CLIENT_PORTS, Trace, connection
 from support.pair.joined_pair import SERVERS, STATE_SYNC, VIP, joined_pair
 from support.paths import ROOT
 from support.traffic import proxy_servers, single_requests
-from support.vrrp.vip_recipes import RECIPES, Program, manual_file
+from support.vrrp.database_site import guide_block
+from support.vrrp.vip_recipes import RECIPES, ROLE_SERVER, Program, manual_file
+from support.vrrp.vip_site import Director
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.kernel.bpf.toa_server import enable
@@ -445,6 +447,22 @@ def test_the_vip_leaves_a_haproxy_that_hangs(tmp_path):
         wait_until(lambda: recipe.ask(hosts["client"]) == "192.0.2.2")
         programs["192.0.2.2"].hang()
         wait_until(lambda: recipe.ask(hosts["client"]) == "192.0.2.1")
+
+
+@pytest.mark.claim("docs/guides/database.md")
+def test_the_vip_follows_the_primary_and_a_replica_is_no_problem(tmp_path):
+    (tmp_path / "file.conf").write_text(guide_block("vrrp_check leader"))
+    with forwarding_network() as hosts, contextlib.ExitStack() as stack:
+        old, new = (Director(ROLE_SERVER, hosts, name, tmp_path) for name in ("one", "two"))
+        for director in (old, new):
+            director.program.start(wrong=director is new)
+            stack.enter_context(director.daemon).start()
+        wait_until(old.serves)
+        new.says("REPLICA; no problem")
+        old.program.answer_wrongly()
+        new.program.start()
+        wait_until(new.serves)
+        old.says("REPLICA; no problem")
 
 
 @pytest.mark.claim("docs/guides/cluster.md")

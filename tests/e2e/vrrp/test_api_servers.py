@@ -11,6 +11,7 @@ import time
 from functools import partial
 
 import pytest
+from support.harness.conda_forge import installed
 from support.manual import page
 from support.networks.forwarding_net import forwarding_network
 from support.traffic.http_servers import certificates
@@ -32,13 +33,8 @@ PROBE = re.compile(r"(?ms)^    SSL_GET \{.*?^    \}")
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory):
     prefix = tmp_path_factory.mktemp("kubernetes") / "programs"
-    subprocess.run(
-        ["micromamba", "create", "-qy", "--prefix", prefix, "--override-channels",
-         "--channel", "conda-forge", "etcd", "kubernetes-server"],
-        check=True,
-    )  # fmt: skip
-    yield prefix / "bin"
-    shutil.rmtree(prefix)
+    with installed(prefix, "etcd", "kubernetes-server") as folder:
+        yield folder
 
 
 def api_command(programs, file, address, *, is_anonymous, **_):

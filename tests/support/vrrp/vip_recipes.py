@@ -7,6 +7,7 @@ import signal
 import socket
 import ssl
 import subprocess
+from functools import partial
 from typing import NamedTuple
 
 import dns.exception
@@ -24,8 +25,8 @@ defaults
     mode http
     timeout client 9s
 frontend web
-    bind :80
-    monitor-uri /healthz
+    bind :{port}
+    monitor-uri {path}
     monitor fail if {wrong}
     http-request return status 200 content-type text/plain string {address}
 """
@@ -59,8 +60,8 @@ def manual_file(name):
     return re.search(rf"^```\n(vrrp_check {name} .*?)^```", pages, re.DOTALL | re.MULTILINE)[1]
 
 
-def _haproxy(file, address, *, wrong):
-    file.write_text(HAPROXY.format(address=address, wrong=str(wrong).upper()))
+def _haproxy(file, address, *, wrong, port=80, path="/healthz"):
+    file.write_text(HAPROXY.format(address=address, wrong=str(wrong).upper(), port=port, path=path))
     return ["haproxy", "-db", "-f", str(file)]
 
 
@@ -86,7 +87,7 @@ def _get(address, port):
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with (
         socket.create_connection((address, port), 1) as plain,
-        plain if port == 80 else context.wrap_socket(plain) as connection,
+        context.wrap_socket(plain) if port == 6443 else plain as connection,
     ):
         connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
         with connection.makefile() as reader:
@@ -122,6 +123,8 @@ RECIPES = {
     "api": Recipe(3, 6443, _nginx, _get, "status 500"),
 }
 DNSMASQ = RECIPES["dns"]._replace(command=_dnsmasq, wrong_answer="REFUSED")
+ROLE_SERVER = Recipe(2, 8008, partial(_haproxy, port=8008, path="/primary"), _get, "status 503")
+"""It answers as Patroni does: as a replica if it is *wrong*, and else as the primary."""
 
 
 class Program:
