@@ -171,15 +171,15 @@ class ProblemKind(_Facts, Enum):
         Cost.OUTAGE,
         "With `primary_only`, the check does not pass here, and no master advertises.",
         "No director has its addresses, unless adverts are lost on the way here.",
-        "Promote a database, or start lvskeeper on the primary. If that is master already, let the "
-        "firewalls pass IP protocol 112.",
+        "Promote a database, or start lvskeeper on the primary. If this is the primary, correct "
+        "the check. If another director is master, let the firewalls pass IP protocol 112.",
     )
     TWO_PRIMARIES = _Facts(
         Cost.OUTAGE,
         "With `primary_only`, the check passes on two directors.",
         "The addresses stay with the master, and writes to the wrong primary will be lost.",
         "Find the stale primary with the database's own tool, and demote or stop it. If there is "
-        "none, the check does not test the role.",
+        "none, the master's file lacks `primary_only`, or the check does not test the role.",
     )
     MASTER_UNKNOWN = _Facts(
         Cost.RISK,

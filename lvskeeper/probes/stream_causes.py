@@ -48,4 +48,4 @@ def exchange_cause(answer: bytes | bytearray, cause: Cause) -> Cause | None:
     """Return *cause* for the unwanted *answer* to a TCP_CHECK, unless it is empty or an error."""
     if not answer:
         return None
-    return Cause.ERROR_REPLY if answer.startswith(b"-") else cause
+    return Cause.ERROR_REPLY if answer.startswith(b"-") or b"\n-" in answer else cause

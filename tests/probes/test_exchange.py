@@ -59,7 +59,12 @@ async def test_expected_answers(exchange: Exchange, reply: bytes) -> None:
 
 @pytest.mark.parametrize(
     ("reply", "cause"),
-    [(b"role:slave\r\n", Cause.OPEN_ANSWER), (b"-NOAUTH\r\n", Cause.ERROR_REPLY), (b"", None)],
+    [
+        (b"role:slave\r\n", Cause.OPEN_ANSWER),
+        (b"-NOAUTH\r\n", Cause.ERROR_REPLY),
+        (b"+OK\r\n-ERR unknown command\r\n", Cause.ERROR_REPLY),
+        (b"", None),
+    ],
 )
 async def test_a_timeout_after_an_answer_has_a_cause(reply, cause):
     result = await ask(Exchange(b"INFO\r\n", b"role:master"), reply)

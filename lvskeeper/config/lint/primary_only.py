@@ -46,7 +46,7 @@ def _missing_keyword(vrrp: VrrpConfig, origin: VrrpOrigin) -> Iterator[Diagnosti
                 message = f"'{block.name}' seems to pass only on the primary of a database"
                 if found[block.name]:
                     message += ", but with its weight a replica can get the VIP; "
-                    message += "replace the weight with primary_only"
+                    message += "replace the weight with primary_only, on the replicas first"
                 else:
                     message += "; with primary_only, a replica counts as healthy"
                 yield note(Code.ROLE_TEST, at.span(1), message)

@@ -309,7 +309,7 @@ class TrackedScripts:
             track.failure_news.restart(end)
             self._on_news(ScriptTurned(name, bool(status.well), end, status.is_replica))
             self._on_status(track.id, status)
-        elif last is not None and str(last) != str(end) and not end.error:
+        elif last is not None and str(last) != str(end) and not (end.error or status.is_replica):
             self._report_run(track, ScriptEndChanged(name, last, end))
 
     def _report_run(self, track: _Track, news: RunNews) -> None:

@@ -224,8 +224,9 @@ def _of_election(instance: InstanceView, snapshot: Snapshot) -> Iterator[Problem
         text = f"{who} is BACKUP, but gets no adverts with virtual_router_id {instance.vrid}"
         yield ProblemEntry(Kind.MASTER_UNKNOWN, name, text, instance.moving, lasted)
     for other, lasted in other_primaries(instance, snapshot.cluster):
-        holder = "this director" if instance.held else other
-        cause = f"its check passes here and on {other}; {holder} has the addresses"
+        cause = f"its check passes here, but {other} has the addresses"
+        if instance.held:
+            cause = f"its check passes here and on {other}; this director has the addresses"
         yield ProblemEntry(Kind.TWO_PRIMARIES, name, f"{who} has two primaries", cause, lasted)
     if instance.held and any(peer.address == instance.source for peer in instance.advertising):
         text = f"{who} receives adverts from its own address {instance.source}"
@@ -311,7 +312,7 @@ def _of_faults(instance: InstanceView, vips: set[str]) -> Iterator[ProblemEntry]
             name,
             text,
             "; ".join([*instance.faults, *runs]),
-            instance.for_seconds,
+            None if instance.primary_only else instance.for_seconds,  # a replica is in FAULT too
             advice,
         )
     elif instance.held and not _HEALTH_TESTS.isdisjoint(instance.fault_kinds.values()):

@@ -68,7 +68,7 @@ def served_instances(view: RouterView) -> list[Served]:
             here=instance.state == "MASTER",
             available=instance.state == "MASTER"
             or (instance.state == "BACKUP" and bool(instance.master))
-            or (instance.is_replica and bool(instance.advertising)),
+            or (instance.primary_only and bool(instance.advertising)),
             why=_why_not_master(instance),
             decided=_is_decided(instance),
             # The first result of a script can take much longer than an election
@@ -84,6 +84,8 @@ def served_instances(view: RouterView) -> list[Served]:
 def _is_decided(instance: InstanceView) -> bool:
     if instance.pending or any(map(_becomes_replica, instance.tracks)):
         return False
+    if instance.primary_only and instance.state == "BACKUP":
+        return False  # it is about to take over, or a second primary
     if instance.state == "BACKUP":
         takes_over = (
             instance.preempt
@@ -91,7 +93,7 @@ def _is_decided(instance: InstanceView) -> bool:
             and instance.priority > instance.master_priority
         )
         return bool(instance.restrained) or (bool(instance.master) and not takes_over)
-    if instance.is_replica:
+    if instance.primary_only and instance.state == "FAULT":
         return bool(instance.advertising) or instance.masterless_for is not None
     return instance.state in {"MASTER", "FAULT"}
 

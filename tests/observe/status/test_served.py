@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from lvskeeper.observe.status.served import Served, served_changes, served_instances, time_to_decide
-from lvskeeper.observe.views.router import CountersView, InstanceView, RouterView
+from lvskeeper.observe.views.router import CountersView, InstanceView, PeerView, RouterView
 
 VIP = "192.0.2.100"
 OTHER = "192.0.2.101"
@@ -47,6 +47,19 @@ def changes(before, after, took=1.0) -> list[tuple[str, bool]]:
 )
 def test_a_master_that_changed(after, text, lost):
     assert changes([MASTER], [after]) == [(f"web: {text}", lost)]
+
+
+def test_with_primary_only_a_fault_waits_for_the_primary_and_a_backup_is_undecided():
+    failed = replace(FAULT, primary_only=True)
+    followed = replace(failed, peers=(PeerView("192.0.2.2", 100, 1, 0.1),))
+    views = (
+        failed,
+        replace(failed, masterless_for=1.0),
+        followed,
+        replace(BEHIND, primary_only=True),
+    )
+    assert [found.decided for found in served(*views)] == [False, True, True, False]
+    assert [lost for _, lost in changes([MASTER], [followed])] == [False]
 
 
 def test_what_goes_on_is_not_reported():
