@@ -25,6 +25,7 @@ from bench import (
     check,
     checks,
     cluster,
+    database,
     first_file,
     footprint,
     ipvs_tool,
@@ -85,6 +86,8 @@ def long() -> int:
     lost_time.main()
     print("cluster: time from a failure to the last failed request, and open connections")
     cluster.main()
+    print("databases: writes that fail in a switchover")
+    database.main()
     module = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m"]
     status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=3600))
     status |= redispatch.main()
