@@ -126,6 +126,9 @@ PARTS = (
         Search("nat", COPIES, 4, 30),
         Search("nat-delayed", f"{COPIES} --copy-after 1", 4, 30),
     )),
+    Part("planned", "drain, handover", (
+        Search("public-site", "chaos.planned --seed {seed} --minutes {size}", 4, 15),
+    )),
     Part("operation", "reloads, status, metrics, trace, the manual, the laboratory", (
         Files("reload", "e2e/reload/*"),
         Files("operation", "e2e/observe/* e2e/manual/* e2e/processes/*"),

@@ -25,8 +25,10 @@ NO_ANSWERS = """table ip vanished { chain out { type filter hook output priority
 
 
 class Connection:
-    def __init__(self, client, server):
+    def __init__(self, client, server, number):
         self.client, self.server = client, server
+        self.number = number
+        """That of its real server."""
         self.key = (*client.getsockname(), client.getpeername()[0])
         self.began = self.used = time.monotonic()
         self.ended, self.is_reuse = inf, False
@@ -100,7 +102,8 @@ class Internet:
         (listener,), _, _ = select.select(self._listeners, [], [], OPEN_TIMEOUT)
         server = listener.accept()[0]
         server.settimeout(OPEN_TIMEOUT)
-        self.connections.append(made := Connection(client, server))
+        made = Connection(client, server, SERVERS[self._listeners.index(listener)])
+        self.connections.append(made)
         made.use()
         return made
 
