@@ -23,8 +23,8 @@ from lvskeeper.cli.waiting import (
     without_clients,
 )
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.status.override_text import in_words
-from lvskeeper.observe.views.director import OrderView, OverridesView, VirtualView
+from lvskeeper.observe.status.override_text import in_words, silence_in_words
+from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import MAX_REASON, format_count
@@ -33,6 +33,9 @@ T = TypeVar("T")
 
 RESTART_TIMEOUT: Final = 60.0
 """Seconds that ``--wait`` waits for a daemon or IPVS process that restarts."""
+
+FIRST_SHOWN_SILENCE: Final = 5.0
+"""Seconds. ``--wait`` prints a line then, and whenever the silence has doubled."""
 
 _LIFTED: Final = {"drain": "undrained", "disable": "enabled"}
 
@@ -116,6 +119,11 @@ def add_deadline(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="return when no client has an open connection to it; with share_orders, on any node",
     )
+    parser.add_argument(
+        "--idle", type=duration, default=inf, metavar="TIME",
+        help="like --wait, but also return once all its connections have been silent for this "
+        "time, as those of clients that have vanished; it cuts none",
+    )  # fmt: skip
     add_limit(parser, "the drain goes on (default: none)", inf)
 
 
@@ -155,7 +163,9 @@ def carry_out(
     Raises :class:`OperatorError` if the daemon refuses one server; nothing has changed then.
     """
     client, text = Client(args.run_dir), args.output == "text"
-    waits, until = getattr(args, "wait", False), time.monotonic() + getattr(args, "limit", inf)
+    idle = getattr(args, "idle", inf)
+    waits = getattr(args, "wait", False) or idle < inf
+    until = time.monotonic() + getattr(args, "limit", inf)
     request: dict[str, object] = {"action": action, "server": servers[0]}
     request |= {name: value for name, value in fields.items() if value is not None}
     lifts = action in ("undrain", "enable")
@@ -177,9 +187,9 @@ def carry_out(
             found = wait_until_none(partial(without_clients, client, {*answer.subjects}), until)
             _give_up(found, "The order has ended. See `lvskeeper explain rs SERVER`.")
         elif waits:
-            status = wait(client, given, until, quiet=not text, shared=bool(answer.shared))
+            status = wait(client, given, until, idle, quiet=not text, shared=bool(answer.shared))
             if answer.shared and status == ExitStatus.OK:
-                status = wait_for_nodes(client, given, until, quiet=not text)
+                status = wait_for_nodes(client, given, until, idle, quiet=not text)
             subjects = {(order.virtual_server, order.real_server) for order in given}
             now = () if text else client.get("/overrides", OverridesView).orders
             given = [new for new in now if (new.virtual_server, new.real_server) in subjects]
@@ -218,7 +228,10 @@ def _give_up(obstacles: Sequence[str], hint: str) -> None:
 
 def _pause(until: float) -> None:
     if time.monotonic() >= until:
-        hint = "The drain goes on: `lvskeeper status drains`. --deadline cuts the connections."
+        hint = (
+            "The drain goes on: `lvskeeper status drains`. --idle does not wait for silent "
+            "connections, and --deadline cuts all."
+        )
         _give_up(["clients may still have open connections"], hint)
     time.sleep(POLL_INTERVAL)
 
@@ -332,29 +345,42 @@ def _subject(virtual_server: str, real_server: str) -> str:
     return f"{real_server} of {virtual_server}" if real_server else virtual_server
 
 
+def _has_clients(view: OverrideView, idle: float) -> bool:
+    return view.state == "draining" and (view.silent_for is None or view.silent_for < idle)
+
+
+def _silence_step(silence: float | None) -> int:
+    """Return a number that changes whenever the silence is worth another line."""
+    return int((silence or 0) / FIRST_SHOWN_SILENCE).bit_length()
+
+
 def wait(
-    client: Client, given: Sequence[OrderView], until: float, *, quiet: bool, shared: bool
+    client: Client,
+    given: Sequence[OrderView],
+    until: float,
+    idle: float,
+    *,
+    quiet: bool,
+    shared: bool,
 ) -> int:
-    """Wait until the overrides *given* are drained or lifted; return the exit status.
+    """Wait until the overrides *given* are drained, *idle* or lifted; return the exit status.
 
     Prints each change of the number of connections, unless it must be *quiet*. If orders are
     *shared*, the director that has the virtual address decides.
     """
     subjects = {(order.virtual_server, order.real_server) for order in given}
-    shown: dict[tuple[str, str], str] = {}
+    shown: dict[tuple[str, str], tuple[int | None, int]] = {}
     lifted = False
     while subjects:
         now = _get_with_retry(client, "/overrides", OverridesView)
         held = {(order.virtual_server, order.real_server): order for order in now.orders}
         for subject in sorted(subjects):
             order = held.get(subject)
-            left = f"{order.override.connections} left" if order else ""
             if order is None or order.override.kind == "weight":
                 lifted = True
-            elif order.override.state == "draining" and not (
-                shared and order.override.is_elsewhere
-            ):
-                if shown.get(subject) != left and order.override.connections is not None:
+            elif _has_clients(view := order.override, idle) and not (shared and view.is_elsewhere):
+                left = view.connections, _silence_step(view.silent_for)
+                if shown.get(subject) != left and view.connections is not None:
                     if not quiet:
                         print(describe(order), flush=True)
                     shown[subject] = left
@@ -369,13 +395,15 @@ def wait(
     return ExitStatus.REFUSED if lifted else ExitStatus.OK
 
 
-def wait_for_nodes(client: Client, given: Sequence[OrderView], limit: float, *, quiet: bool) -> int:
+def wait_for_nodes(
+    client: Client, given: Sequence[OrderView], limit: float, idle: float, *, quiet: bool
+) -> int:
     """Wait until the other nodes have drained *given* too; return the exit status.
 
     A node that does not yet report exactly these orders gets :data:`RESTART_TIMEOUT` to do so.
     """
     subjects = {(order.virtual_server, order.real_server) for order in given}
-    shown: dict[str, str] = {}
+    shown: dict[str, tuple[bool, int, int]] = {}
     until = time.monotonic() + RESTART_TIMEOUT
     while True:
         view = _get_with_retry(client, "/cluster", ClusterView)
@@ -392,19 +420,22 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], limit: float, *, 
             for order in orders
             if order.override and not order.override.is_elsewhere
         }
-        unknown, draining = [], bool(_connections_left(drains, served))
+        unknown, waited_for = [], _draining(drains, served)
         for name in others:
             director = view.directors.get(name)
             held = _copies(drains, director) if own and director else None
             if held is None:
                 unknown.append(name)
                 continue
-            left = _connections_left(held, served)
-            draining |= bool(left)
-            state = f"draining, {sum(left)} connections left" if left else "drained"
+            waited_for += (left := _draining(held, served))
+            count = sum(view.connections or 0 for view in left)
+            silence = min((view.silent_for or 0 for view in left if view.connections), default=0)
+            state = bool(left), count, _silence_step(silence)
             if not quiet and shown.get(name) != state:
-                print(f"on {name}: {state}", flush=True)
+                words = f"draining, {count} connections left{silence_in_words(silence)}"
+                print(f"on {name}: {words if left else 'drained'}", flush=True)
             shown[name] = state
+        draining = any(_has_clients(drain, idle) for drain in waited_for)
         if not unknown:
             until = time.monotonic() + RESTART_TIMEOUT
         if not draining and (not unknown or time.monotonic() > min(until, limit)):
@@ -418,10 +449,10 @@ def wait_for_nodes(client: Client, given: Sequence[OrderView], limit: float, *, 
     return ExitStatus.OK
 
 
-def _connections_left(orders: Sequence[SharedOrder], served: set[tuple[str, str]]) -> list[int]:
-    """Return the connections of each drain, without a backup's entries for *served* subjects."""
+def _draining(orders: Sequence[SharedOrder], served: set[tuple[str, str]]) -> list[OverrideView]:
+    """Return the drains that go on, without those of a backup for *served* subjects."""
     return [
-        view.connections or 0
+        view
         for order in orders
         if (view := order.override) and view.state == "draining"
         if not (view.is_elsewhere and order.subject in served)

@@ -1,12 +1,12 @@
 """The first version of Linux with each feature, for ``doctor`` and for the manual."""
 
-import re
 from collections.abc import Callable
 from typing import Final, NamedTuple, TypeAlias
 
 from lvskeeper.core.ipvs.types import Forward, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec, XdpMode
 from lvskeeper.doctor.findings import Needs
+from lvskeeper.kernel.system.release import is_at_least
 
 UsageTest: TypeAlias = Callable[[Needs], object]
 
@@ -26,11 +26,7 @@ class Feature(NamedTuple):
 
     def is_newer_than(self, release: str) -> bool:
         """Return whether it came after the version in *release*, the output of ``uname -r``."""
-        return _numbers(release)[: len(since := _numbers(self.since))] < since
-
-
-def _numbers(version: str) -> tuple[int, ...]:
-    return tuple(map(int, re.findall(r"\d+", version)))
+        return not is_at_least(self.since, release)
 
 
 def _service(uses: Callable[[VirtualServerSpec], object]) -> UsageTest:

@@ -132,6 +132,7 @@ _lvskeeper() {
         'replay:-o' | 'replay:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'drain:--vs') _lvskeeper_names vs; return ;;
         'drain:--deadline') :; return ;;
+        'drain:--idle') :; return ;;
         'drain:--limit') :; return ;;
         'drain:--for') :; return ;;
         'drain:--reason' | 'drain:--why') :; return ;;
@@ -147,6 +148,7 @@ _lvskeeper() {
         'weight:-o' | 'weight:--output') COMPREPLY=($(compgen -W 'text json' -- "$cur")); return ;;
         'weight:--run-dir') _lvskeeper_files -d; return ;;
         'disable:--deadline') :; return ;;
+        'disable:--idle') :; return ;;
         'disable:--limit') :; return ;;
         'disable:--for') :; return ;;
         'disable:--reason' | 'disable:--why') :; return ;;
@@ -358,7 +360,7 @@ _lvskeeper() {
             ;;
         'drain')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --vs --deadline --wait --limit --for --reason --why --force -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --vs --deadline --wait --idle --limit --for --reason --why --force -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names rs
             fi
@@ -379,7 +381,7 @@ _lvskeeper() {
             ;;
         'disable')
             if [[ $cur == -* ]]; then
-                COMPREPLY=($(compgen -W '-h --help --deadline --wait --limit --for --reason --why -o --output --run-dir' -- "$cur"))
+                COMPREPLY=($(compgen -W '-h --help --deadline --wait --idle --limit --for --reason --why -o --output --run-dir' -- "$cur"))
             else
                 _lvskeeper_names vs
             fi

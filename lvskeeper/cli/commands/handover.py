@@ -1,6 +1,7 @@
 """``lvskeeper handover``: send the clients of this director to its peer, or to its cluster."""
 
 import argparse
+import contextlib
 import sys
 import time
 from collections.abc import Iterator
@@ -9,9 +10,12 @@ from typing import Final
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.orders import add_daemon, add_if_needed, add_reason, duration, reporting_failure
 from lvskeeper.cli.output import print_json
-from lvskeeper.errors import ExitStatus
+from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.observe.status.cut_connections import cut_connections
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import HandoverProgressView
+from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import format_count, format_duration
 
 POLL_INTERVAL: Final = 1.0
@@ -68,11 +72,13 @@ def run(args: argparse.Namespace) -> int:
         request |= {"instances": args.instances, "force": args.force}
     if args.if_needed:
         request["if_needed"] = True
+    serves = any(instance.state == "MASTER" for instance in before.instances)
+    snapshot = _try_snapshot(client) if serves and not args.cancel else None
     with reporting_failure(args, ready=False):
         now = client.post("/handover", request, HandoverProgressView)
     changed = _orders(now) != _orders(before)
     if now.instances:
-        return _of_pair(args, client, now, changed=changed)
+        return _of_pair(args, client, now, _count_cut(snapshot, now), changed=changed)
     if args.cancel:
         if text:
             print(f"announces {in_words(now.addresses) or 'no address: no quorum is reached'}")
@@ -98,6 +104,18 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.OK if ready else ExitStatus.TIMED_OUT
 
 
+def _try_snapshot(client: Client) -> Snapshot | None:
+    with contextlib.suppress(OperatorError):  # a busy IPVS process must not prevent a handover
+        return client.snapshot()
+    return None
+
+
+def _count_cut(before: Snapshot | None, now: HandoverProgressView) -> int:
+    ordered = {instance.name for instance in now.instances if instance.handover}
+    is_sloppy = read_number("net/ipv4/vs/sloppy_tcp") == 1
+    return cut_connections(before, ordered, is_sloppy=is_sloppy) if before else 0
+
+
 def _orders(view: HandoverProgressView) -> list[str | None]:
     """Return the reason of each order, or ``None`` for what is not handed over."""
     orders = view.handover, *(instance.handover for instance in view.instances)
@@ -105,7 +123,7 @@ def _orders(view: HandoverProgressView) -> list[str | None]:
 
 
 def _of_pair(
-    args: argparse.Namespace, client: Client, now: HandoverProgressView, *, changed: bool
+    args: argparse.Namespace, client: Client, now: HandoverProgressView, cut: int, *, changed: bool
 ) -> int:
     """Wait until a peer is master of the instances with an order, and say what follows."""
     for text in now.ignored:
@@ -130,14 +148,15 @@ def _of_pair(
     ]
     late = [] if args.cancel else _starting(now)
     ready = not (args.cancel or _unserved(now, ordered=False) or now.addresses or late)
+    cut = 0 if stuck else cut
     if args.output != "text":
-        print_json({"changed": changed, "ready": ready, "progress": now})
+        print_json({"changed": changed, "ready": ready, "progress": now, "ended_connections": cut})
     elif args.cancel:
         follows = all(instance.primary_only for instance in now.instances)
         decides = "the database decides" if follows else "the priorities decide"
         print(f"the handover has ended; {decides} which director is master")
     else:
-        print(*_pair_lines(now, ready=ready), sep="\n")
+        print(*_pair_lines(now, cut, ready=ready), sep="\n")
     if stuck:
         print(
             f"no peer has become master of {in_words(stuck)} within {format_duration(limit)}; the "
@@ -204,12 +223,17 @@ def _unserved(now: HandoverProgressView, *, ordered: bool) -> list[str]:
     ]
 
 
-def _pair_lines(now: HandoverProgressView, *, ready: bool) -> Iterator[str]:
+def _pair_lines(now: HandoverProgressView, cut: int, *, ready: bool) -> Iterator[str]:
     masters: dict[str, list[str]] = {}
     for instance in now.instances:
         if instance.handover and instance.master:
             masters.setdefault(instance.master, []).append(instance.name)
     yield from (f"{peer} is master of {in_words(names)}" for peer, names in masters.items())
+    if cut:
+        yield (
+            f"this has ended {format_count(cut, 'open connection')}; the block `state_sync` on "
+            "both directors would keep open connections"
+        )
     if ready:
         yield "this director has no virtual address: the machine can be rebooted"
         yield "to end the handover without a reboot: lvskeeper handover --cancel"

@@ -11,6 +11,8 @@ from typing import Final, NamedTuple
 from lvskeeper.core.ipvs.operation import AddDest, DelDest, Operation
 from lvskeeper.core.ipvs.types import DestKey, ServiceKey, Table
 
+SINCE_LINUX: Final = "5.12"
+"""The filter for :attr:`Expiry.rejects` needs that version."""
 _HASHING: Final = frozenset({"sh", "mh", "dh"})
 
 

@@ -40,6 +40,15 @@ EMPTY_POLLS: Final = 2
 SILENCE_TIMEOUT: Final = 10.0
 """Seconds without a packet after which inactive entries of unknown state count as closed."""
 
+HANDSHAKE_TIME: Final = 2.0
+"""Seconds of a drain in which unfinished handshakes count; a client repeats its SYN after one."""
+
+COUNTER_DELAY: Final = 2.0
+"""Seconds by which the kernel's counters of packets are late."""
+
+COPY_DELAY: Final = 8.0
+"""Seconds of a drain after which a backup gets no more sync messages of the server's UDP flows."""
+
 MAX_ORDERS: Final = 10_000
 """The limit for orders in force, and separately for ended orders."""
 MIN_CLOCK_STEP: Final = 1.0
@@ -156,8 +165,15 @@ class Left(Struct, frozen=True):
     """If false, there may be more connections, and only a deadline ends the drain."""
     closed: int = 0
     """Further entries. The server stays in the table for them, so that late packets reach it."""
+    handshakes: int = 0
+    """Those of the further entries whose handshake has not been finished, as after a port scan."""
+    silence: float | None = None
+    """Seconds since the last packet of the *connections* that are listed; ``None`` if unknown."""
     packets: int | None = None
-    """Its packets so far, if all *connections* are inactive entries of TCP in an unknown state."""
+    """Its packets so far, if the *connections* are too many to be listed."""
+    are_inactive: bool = False
+    """Whether all *connections* are inactive entries of TCP."""
+    has_udp: bool = False
 
 
 @final
@@ -168,17 +184,18 @@ class Service(Struct, frozen=True):
     templates_hold: bool = False
     """``expire_quiescent_template`` is 0: a template also leads to a server with weight 0."""
     moves: bool = False
-    """It is UDP, and ``expire_nodest_conn`` is 1.
+    """It is UDP, and the kernel forgets the flows of a server that leaves the table.
 
-    When a server has left the table, its flows move to another server with their next packet. So
-    there is no end to wait for.
+    They move to another server with their next packet. So there is no end to wait for.
     """
     sticks: bool = False
-    """It is UDP, and ``expire_nodest_conn`` is 0.
+    """It is UDP, and the kernel keeps these flows.
 
     A flow stays with its server until it pauses for its timeout. If the server has left the table
     before, the flow's packets are dropped.
     """
+    is_elsewhere: bool = False
+    """Whether another director has the virtual address."""
 
     def note(self, left: Left | None) -> str:
         """Return what an operator should know about a drain with *left*; empty for nothing."""
@@ -190,7 +207,13 @@ class Service(Struct, frozen=True):
         if self.sticks and (left is None or left.connections):
             return (
                 "UDP flows end only when they pause for their timeout; after the deadline their "
-                "packets are dropped until then: net.ipv4.vs.expire_nodest_conn is 0"
+                "packets are dropped until then: net.ipv4.vs.expire_nodest_conn is 0. To move "
+                "them, write `expire_nodest_conn 1` into `ipvs_sysctls` of `global_defs`"
+            )
+        if left is not None and left.has_udp and not self.moves:
+            return (
+                "UDP flows of this firewall mark end only when they pause for their timeout. To "
+                "move them, add --deadline, and write `expire_nodest_conn 1` into `ipvs_sysctls`"
             )
         return ""
 
@@ -228,6 +251,28 @@ class _Poll(NamedTuple):
     """Consecutive polls that found no connection."""
     changed_at: float
     """When the number of packets last changed."""
+    taken: float
+    silence: float | None
+    """That of *left*, as far as the poll before confirms it: a listing can miss an entry."""
+
+
+def _next_poll(last: _Poll | None, left: Left, service: Service, age: float, now: float) -> _Poll:
+    """Return the poll that has found *left*, when the drain has lasted for *age* seconds."""
+    changed_at = last.changed_at if last and last.left.packets == left.packets else now
+    if left.packets is not None:
+        if left.are_inactive and now - changed_at >= SILENCE_TIMEOUT:
+            left = replace(left, connections=0, closed=left.connections)
+        if left.silence is not None:
+            quiet = max(0.0, now - changed_at - COUNTER_DELAY)
+            left = replace(left, silence=min(left.silence, quiet))
+    if left.handshakes and age < HANDSHAKE_TIME:
+        left = replace(left, connections=left.connections + left.handshakes, silence=0.0)
+    holds = left.templates if service.persistent and service.templates_hold else 0
+    is_empty = left.complete and not left.connections and not holds
+    silence = None
+    if last and last.left.silence is not None and left.silence is not None and not holds:
+        silence = min(left.silence, last.left.silence + now - last.taken)
+    return _Poll(left, (last.empty if last else 0) + 1 if is_empty else 0, changed_at, now, silence)
 
 
 @final
@@ -272,10 +317,23 @@ class Book:
         poll = self._polls.get(virtual, {}).get(server)
         return poll and poll.left
 
+    def silence(self, virtual: str, server: DestKey) -> float | None:
+        """Return for how long all clients of a draining server have been silent, if known."""
+        poll = self._polls.get(virtual, {}).get(server)
+        return poll and poll.silence
+
     def is_idle(self, virtual: str, server: DestKey) -> bool:
         """Return whether no client has an open connection to a draining server."""
         poll = self._polls.get(virtual, {}).get(server)
         return poll is not None and poll.empty >= EMPTY_POLLS
+
+    def awaits_second_poll(self) -> bool:
+        """Return whether a server becomes idle if the next poll finds no connection either."""
+        return any(
+            poll.empty == EMPTY_POLLS - 1 and self._drains_of(virtual, server)
+            for virtual, polls in self._polls.items()
+            for server, poll in polls.items()
+        )
 
     def give(self, subject: Subject, order: Order) -> None:
         """Add *order* for *subject*, and replace any other.
@@ -381,19 +439,15 @@ class Book:
             if not drains:
                 continue
             polls = self._polls.setdefault(virtual, {})
-            left, last = counted, polls.get(server)
-            changed_at = last.changed_at if last and last.left.packets == left.packets else now
-            if left.packets is not None and now - changed_at >= SILENCE_TIMEOUT:
-                left = replace(left, connections=0, closed=left.connections)
-            holds = left.templates if service.persistent and service.templates_hold else 0
-            empty = left.complete and not left.connections and not holds
-            before = last.empty if last else 0
-            polls[server] = _Poll(left, before + 1 if empty else 0, changed_at)
+            age = now - min(order.since for _, order in drains)
+            polls[server] = poll = _next_poll(polls.get(server), counted, service, age, now)
             deadlines = [order.deadline for _, order in drains if order.deadline is not None]
             overdue = bool(deadlines) and now >= min(deadlines)
-            if service.moves or overdue or (self.is_idle(virtual, server) and not left.closed):
-                cut = overdue and not empty
-                effects.append(Drained(virtual, server, drains[0][1], left, cut))
+            # A late message would give a backup a flow that no server's removal ends.
+            moves = service.moves and (age >= COPY_DELAY or not service.is_elsewhere)
+            if moves or overdue or (self.is_idle(virtual, server) and not poll.left.closed):
+                cut = overdue and not poll.empty
+                effects.append(Drained(virtual, server, drains[0][1], poll.left, cut))
                 for subject, order in drains:
                     self._entries[subject] = replace(order, gone=(*order.gone, server))
         return effects

@@ -36,6 +36,7 @@ _NO_OUTPUT: Final = 0x80
 _OPEN: Final = {Protocol.TCP: 1, Protocol.UDP: 0, Protocol.SCTP: 8}
 _CLOSED: Final = {Protocol.TCP: 6, Protocol.UDP: 0, Protocol.SCTP: 13}
 """The kernel's numbers for the states of an open and of a closed connection."""
+_SYN_RECV: Final = 3
 _INACTIVE: Final = 0x100
 """``IP_VS_CONN_F_INACTIVE``. The kernel ignores such a message if its entry has another server."""
 
@@ -75,6 +76,8 @@ class OpenConnection(NamedTuple):
     server: DestKey
     forward: Forward
     fwmark: int = 0
+    is_handshake: bool = False
+    """Whether it is TCP, and lacks the client's ACK."""
 
 
 def encode_beat(sync_id: int, beat: Beat) -> bytes:
@@ -117,12 +120,11 @@ def _encode(connection: OpenConnection, *, ended: bool) -> bytes:
     addresses = b"".join(end.address for end in ends)
     is_ipv6, size = len(connection.client.address) == 16, _CONNECTION.size + len(addresses)
     state = _CLOSED[connection.protocol] if ended else _OPEN[connection.protocol]
-    if connection.forward in TRANSLATING:
-        # IPVS never counts a flow of UDP as active.
-        is_inactive = ended or connection.protocol is Protocol.UDP
-        flags = Forward.NAT | (_INACTIVE if is_inactive else 0)
-    else:
-        flags = connection.forward | _NO_OUTPUT
+    state = _SYN_RECV if connection.is_handshake else state
+    flags = Forward.NAT if connection.forward in TRANSLATING else connection.forward | _NO_OUTPUT
+    # IPVS never counts a flow of UDP as active.
+    if ended or connection.is_handshake or connection.protocol is Protocol.UDP:
+        flags |= _INACTIVE
     timeout = 1 if ended else 0  # 0 stands for the receiver's own timeout of this state
     numbers = (*(end.port for end in ends), connection.fwmark, timeout)
     return _CONNECTION.pack(is_ipv6, connection.protocol, size, flags, state, *numbers) + addresses

@@ -40,6 +40,7 @@ from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.programs.vip_checks import VipChecks
 from lvskeeper.daemon.director.redispatch.handshakes import Handshakes
 from lvskeeper.daemon.director.redispatch.refused_lips import RefusedLips
+from lvskeeper.daemon.director.rules.direct_hold import DirectHold
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
 from lvskeeper.daemon.director.rules.hold_hooks import HoldHooks
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
@@ -127,16 +128,8 @@ class Reconciler:
         self._wanted_entries = 0
         self._blocked: dict[str, dict[DestKey, str]] = {}
 
-        self._unread = [
-            events.UpkeepFailed(error.message, error.hint)
-            for folder in dict.fromkeys((run_dir, state_dir))
-            for error in unreadable_states(folder)
-        ]
-        for event in self._unread:
-            emit(event)
-        state_file, left = StateFile(run_dir), OwnedState()
-        with contextlib.suppress(OperatorError):  # reported above
-            left = state_file.load()
+        self._unread = _report_unreadable(emit, run_dir, state_dir)
+        left = _left_behind(state_file := StateFile(run_dir))
 
         self._sysctls = ManagedSysctls(emit)
         self._notifier = DirectorNotifier(emit, post)
@@ -183,8 +176,9 @@ class Reconciler:
             lambda: exchange.allows_hiding(time.monotonic()),
         )
         process = ConntrackdProcess(emit, run_dir, state_dir)
+        direct_hold = DirectHold(self, self.nft_ruleset)
         self.sync_status = SyncStatus(
-            self, exchange, process, ipvs, is_late=lambda: young.is_late, held=self.nft_ruleset.held
+            self, exchange, process, ipvs, is_late=lambda: young.is_late, held=direct_hold.held
         )
         self._state_sync = sync = ConntrackSync(self, process, young, self.sync_status)
         self._hold_hooks = HoldHooks(self, self.nft_ruleset)
@@ -207,6 +201,7 @@ class Reconciler:
             self.sync_status,
             young,
             self._hold_hooks,
+            direct_hold,
             BlockedPorts(self, sync),
             MissedEnds(self, sync, ipvs),
             SplitClaims(self, sync),
@@ -484,6 +479,8 @@ class Reconciler:
         await self.retrying.guarded("virtual addresses", self.vips.withdraw)
         ready = await served(changed)
         await self._withdraw_cookies(keys - ready)
+        move_flows = partial(self.overrides.move_flows, self.virtual_servers, table)
+        await self.retrying.guarded("UDP flows of drains", move_flows)
 
         outcome = await table.sync(keys)
 
@@ -504,6 +501,7 @@ class Reconciler:
         """Send connections to the peer as a master, and receive them otherwise."""
         self._hold_hooks.follow_role(role)
         self._state_sync.follow_role(role)
+        self._ipvs_sync.follow_role()
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 
@@ -529,6 +527,7 @@ class Reconciler:
         # Stop the state sync first, or the peer would be notified of the end of connections that it
         # now serves.
         await self._state_sync.remove()
+        await self._ipvs_sync.send_before_stop()
         if not self._needs_table(DirectorSpec()):
             return ()
 
@@ -581,6 +580,23 @@ class Reconciler:
         await self._notifier.close(SCRIPT_TIMEOUT)
         self.nft_ruleset.close()
         self.overrides.close()
+
+
+def _report_unreadable(emit: Emit, *folders: Path) -> list[events.UpkeepFailed]:
+    found = [
+        events.UpkeepFailed(error.message, error.hint)
+        for folder in dict.fromkeys(folders)
+        for error in unreadable_states(folder)
+    ]
+    for event in found:
+        emit(event)
+    return found
+
+
+def _left_behind(state_file: StateFile) -> OwnedState:
+    with contextlib.suppress(OperatorError):  # _report_unreadable() reports it
+        return state_file.load()
+    return OwnedState()
 
 
 def _import_readers(spec: DirectorSpec) -> None:

@@ -12,6 +12,8 @@ from lvskeeper.daemon.director.services.overrides import OVERRIDE_INTERVAL
 from lvskeeper.daemon.runtime.time_slice import in_step
 from lvskeeper.kernel.nft.watch import RulesetWatch
 
+SECOND_POLL_DELAY: Final = 0.2
+"""Seconds until a drain confirms that no connection is left; an operator waits for that."""
 RULESET_CHECK_INTERVAL: Final = 0.01
 """Seconds between two checks of a ruleset that changes constantly."""
 DRIFT_INTERVAL: Final = 0.4
@@ -216,9 +218,19 @@ class Upkeep:
             await self._save_changes()
 
     async def _poll_overrides(self) -> None:
+        await self._poll_once()
+        if self._reconciler.overrides.book.awaits_second_poll():
+            await asyncio.sleep(SECOND_POLL_DELAY)
+            if self._reconciler.is_steady():
+                await self._poll_once()
+
+    async def _poll_once(self) -> None:
         reconciler = self._reconciler
         overrides = reconciler.overrides
-        count = partial(overrides.counts.read, overrides.book, reconciler.spec, reconciler.client)
+        spec, took_over_at = reconciler.spec, reconciler.exchange.role.gained_at
+        count = partial(
+            overrides.counts.read, overrides.book, spec, reconciler.client, took_over_at
+        )
         await reconciler.retrying.guarded("connections of drains", count)
         async with reconciler.changing:
             now = asyncio.get_running_loop().time()

@@ -108,6 +108,7 @@ class Tracked(NamedTuple):
     server: DestKey
     timeout: int
     """Seconds until it expires."""
+    tcp_state: bytes | None
 
 
 class Translated(NamedTuple):
@@ -314,7 +315,8 @@ class ConntrackClient:
                 if server.address == address:
                     _, destination, protocol = ends_of(found.get(TUPLE_ORIGINAL, b""), family)
                     timeout = int.from_bytes(found.get(ENTRY_TIMEOUT, b""))
-                    yield Tracked(protocol, destination, server, timeout)
+                    state = tcp_info(found).get(TCP_STATE)
+                    yield Tracked(protocol, destination, server, timeout, state)
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
 

@@ -31,6 +31,16 @@ WITH_ORIGIN: Final = Path("/proc/thread-self/net/ip_vs_conn_sync")
 LISTING_TIMEOUT: Final = 1.0
 """Seconds. Time limit of one search in ``ip_vs_conn``. Before Linux 6.14 the kernel's time grows
 with the square of the number of lines: 35,000 take a second, and 140,000 a minute."""
+HANDSHAKES: Final = frozenset({"SYN_RECV", "SYNACK"})
+"""The states before the client's ACK. A reset by the client does not end the first."""
+FIXED_TIMEOUTS: Final = {
+    (Protocol.TCP, "SYN_RECV"): 60,
+    (Protocol.TCP, "SYN_SENT"): 120,
+    (Protocol.TCP, "CLOSE_WAIT"): 60,
+    (Protocol.TCP, "LAST_ACK"): 30,
+    (Protocol.SCTP, "ESTABLISHED"): 900,
+}
+"""Seconds, by protocol and state; ``tcp_timeouts`` and ``sctp_timeouts`` in the kernel."""
 
 
 @final
@@ -120,6 +130,19 @@ def open_connections(seconds: float) -> Iterator[ListedConnection]:
             yield ListedConnection(protocol, client, *ends, int(words[9]), words[8] == b"SYNC")
 
 
+def recent_entries(timeout: int, seconds: float) -> Iterator[tuple[bool, ListedConnection]]:
+    """Yield the TCP entries that began here, had a packet in the last *seconds*, and are open.
+
+    Each comes with whether it is a handshake. *timeout* is that of an established connection. It
+    reads for :data:`LISTING_TIMEOUT` at most.
+    """
+    timeouts = {b"ESTABLISHED": timeout, b"SYN_RECV": FIXED_TIMEOUTS[Protocol.TCP, "SYN_RECV"]}
+    for words in map(bytes.split, connection_lines(LISTING_TIMEOUT, WITH_ORIGIN)):
+        is_own = words[0] == b"TCP" and words[8] == b"LOCAL" and words[2] != b"0000"
+        if is_own and timeouts.get(words[7], inf) - int(words[9]) <= seconds:
+            yield words[7] == b"SYN_RECV", _read_entry(words)
+
+
 def servers_of_entries(protocol: Protocol) -> dict[tuple[DestKey, DestKey], DestKey] | None:
     """Return the real server by client and virtual service, for the entries in any state.
 
@@ -145,17 +168,21 @@ def unclosed_entries(
     Returns ``None`` if there are too many for *seconds*, and for the format of FULLNAT kernels.
     """
     wanted = {_written(DestKey(address, 0)).split()[0].encode() for address in servers}
-    began, found = time.monotonic(), []
+    began = time.monotonic()
     lines = map(bytes.split, connection_lines(seconds, WITH_ORIGIN))
     if next(lines, [])[5:6] != [b"DestIP"]:
         return None
-    for words in lines:
-        if words[5] in wanted and words[7] not in {b"TIME_WAIT", b"CLOSE"} and words[2] != b"0000":
-            ends = _read_end(*words[1:3]), _read_end(*words[3:5]), _read_end(*words[5:7])
-            protocol, is_synced = Protocol[words[0].decode()], words[8] == b"SYNC"
-            entry = ListedConnection(protocol, *ends, int(words[9]), is_synced)
-            found.append((words[7].decode(), entry))
+    found = [
+        (words[7].decode(), _read_entry(words))
+        for words in lines
+        if words[5] in wanted and words[7] not in {b"TIME_WAIT", b"CLOSE"} and words[2] != b"0000"
+    ]
     return found if time.monotonic() - began < seconds else None
+
+
+def _read_entry(words: list[bytes]) -> ListedConnection:
+    ends = _read_end(*words[1:3]), _read_end(*words[3:5]), _read_end(*words[5:7])
+    return ListedConnection(Protocol[words[0].decode()], *ends, int(words[9]), words[8] == b"SYNC")
 
 
 def _read_end(address: bytes, port: bytes) -> DestKey:

@@ -1,7 +1,7 @@
 """Turns on, for some seconds, the rules that hold packets after a take-over.
 
-The switch is one element with a timeout per family, in the set ``hold`` of the IPVS process's table
-(see :mod:`.fullnat.takeover_hold`). One netlink transaction of some 40 microseconds adds
+The switch is one element with a timeout per family, in the set ``hold`` of two tables of the IPVS
+process (see :mod:`.fullnat.takeover_hold`). A netlink transaction of some 40 microseconds adds
 the elements, and the kernel removes them when they expire. The numbers are from
 ``linux/netfilter/nf_tables.h`` and ``nfnetlink.h``.
 """
@@ -9,6 +9,7 @@ the elements, and the kernel removes them when they expire. The numbers are from
 from typing import Final, final
 
 from lvskeeper.core.fullnat.nft_parts import SWITCH, TABLE
+from lvskeeper.core.sync import direct_hold
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.nfnetlink import INET, NESTED, NFTABLES, request
 from lvskeeper.kernel.nft.transactions import TransactionSocket
@@ -39,12 +40,16 @@ class HoldSwitch:
     def turn_on(self, seconds: float) -> bool:
         """Hold packets for *seconds* from now on, also if they are already held.
 
-        Returns false if the set does not exist: no virtual server of lvskeeper needs it, or no
+        Returns false if no table has the set: no virtual server of lvskeeper needs it, or no
         IPVS process has run. It blocks while the kernel handles another program's transaction.
         Raises :class:`OperatorError` if the kernel refuses.
         """
+        found = [self._turn_on(table, seconds) for table in (TABLE, direct_hold.TABLE)]
+        return any(found)
+
+    def _turn_on(self, table: str, seconds: float) -> bool:
         try:
-            self._socket.run(transaction(seconds))
+            self._socket.run(transaction(table, seconds))
         except FileNotFoundError:
             return False
         except OSError as error:
@@ -52,21 +57,21 @@ class HoldSwitch:
         return True
 
 
-def transaction(seconds: float) -> list[bytes]:
+def transaction(table: str, seconds: float) -> list[bytes]:
     """Return the messages; they delete and re-add each element, as an add keeps the old timeout."""
     keys = [attribute(KEY | NESTED, attribute(VALUE, bytes((family,)))) for family in FAMILIES]
     timeout = attribute(TIMEOUT, round(seconds * 1000).to_bytes(8, "big"))
     lasting = [key + timeout for key in keys]
     return [
-        _elements(NEW_ELEMENT, NLM_F_CREATE, lasting),
-        _elements(DELETE_ELEMENT, 0, keys),
-        _elements(NEW_ELEMENT, NLM_F_CREATE, lasting),
+        _elements(table, NEW_ELEMENT, NLM_F_CREATE, lasting),
+        _elements(table, DELETE_ELEMENT, 0, keys),
+        _elements(table, NEW_ELEMENT, NLM_F_CREATE, lasting),
     ]
 
 
-def _elements(kind: int, flags: int, elements: list[bytes]) -> bytes:
+def _elements(table: str, kind: int, flags: int, elements: list[bytes]) -> bytes:
     body = (
-        attribute(LIST_TABLE, numbered(TABLE).encode() + b"\0"),
+        attribute(LIST_TABLE, numbered(table).encode() + b"\0"),
         attribute(LIST_SET, SWITCH.encode() + b"\0"),
         attribute(
             LIST_ELEMENTS | NESTED,

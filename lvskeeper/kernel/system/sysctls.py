@@ -126,7 +126,7 @@ COPIES: Final = Requirement(
 )
 
 EVENTS: Final = Requirement(
-    "net/netfilter/nf_conntrack_events", 1, "`copy_after` saves less CPU time"
+    "net/netfilter/nf_conntrack_events", 1, "copies can outlive their connections"
 )
 """With 2, a connection that begins while conntrackd restarts never reports an event."""
 
@@ -142,6 +142,7 @@ TEMPLATES: Final = Requirement(
 
 LOOSE: Final = "net/netfilter/nf_conntrack_tcp_loose"
 EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
+RUN_ESTIMATION: Final = "net/ipv4/vs/run_estimation"
 ESTABLISHED: Final = "net/netfilter/nf_conntrack_tcp_timeout_established"
 TIME_WAIT: Final = "net/netfilter/nf_conntrack_tcp_timeout_time_wait"
 

@@ -1,7 +1,12 @@
 """Describe an override, with the same text in every command and page."""
 
+from typing import Final
+
 from lvskeeper.observe.status.text_table import format_age
 from lvskeeper.observe.views.director import OverrideView
+
+MIN_SILENCE: Final = 2.0
+"""Seconds; a shorter silence is not shown."""
 
 
 def state_of(override: OverrideView) -> str:
@@ -17,11 +22,17 @@ def state_of(override: OverrideView) -> str:
             return state
 
 
+def silence_in_words(seconds: float) -> str:
+    """Return what follows the number of a drain's connections."""
+    return f", silent for {format_age(seconds)}" if seconds >= MIN_SILENCE else ""
+
+
 def in_words(override: OverrideView) -> str:
     """Return the override with its progress, limits, author and reason."""
     text = state_of(override)
     if override.state == "draining" and override.connections is not None:
         text += f", {override.connections} open or closing connections left"
+        text += silence_in_words(override.silent_for or 0)
     if override.deadline_in is not None:
         text += f", {format_age(override.deadline_in)} at most"
     if override.expires_in is not None:

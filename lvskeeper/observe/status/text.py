@@ -11,7 +11,7 @@ from lvskeeper.observe.status.explain_vrrp import priority_text
 from lvskeeper.observe.status.handover_text import handover_lines, order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.notes import note_lines
-from lvskeeper.observe.status.override_text import state_of
+from lvskeeper.observe.status.override_text import silence_in_words, state_of
 from lvskeeper.observe.status.peers import peer_lines
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import problem_lines, verdict
@@ -292,7 +292,9 @@ def _override_row(
         server,
         virtual.name,
         state_of(override),
-        "" if override.connections is None else str(override.connections),
+        ""
+        if override.connections is None
+        else f"{override.connections}{silence_in_words(override.silent_for or 0)}",
         override.by,
         f"{format_age(override.age + delay)} ago",
     ]

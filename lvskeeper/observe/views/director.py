@@ -106,6 +106,8 @@ class OverrideView(Struct, frozen=True):
     """Seconds since its last connection ended, if the current IPVS process saw that."""
     is_elsewhere: bool = False
     """Whether this machine lacks the virtual address, so that it counts only old entries."""
+    silent_for: float | None = None
+    """Seconds for which all open *connections* have been silent; ``None`` if that is not known."""
 
     @property
     def state_age(self) -> float | None:
@@ -545,3 +547,5 @@ class IpvsProcessView(Struct, frozen=True):
     """By keyword: the virtual and real servers for which its eBPF programs are attached."""
     checks_late: float = 0.0
     """Seconds by which checks start too late, because there are too many; otherwise 0."""
+    sync_daemons: str = ""
+    """IPVS's sync daemons that run: ``master``, ``backup``, ``both`` or ``none``."""

@@ -32,7 +32,7 @@ SHOWN: Final = {
     "Diagnosis": "cause refusal",
     "Refusal": "address port listeners",
     "OverrideView": "kind state weight age expires_in deadline_in connections templates note by "
-    "reason drained_age",
+    "reason drained_age silent_for",
     "TrafficView": "active inactive connections packets_in packets_out bytes_in bytes_out "
     "connection_rate packet_rate_in packet_rate_out byte_rate_in byte_rate_out",
     "RedispatchView": "moved suspect failure for_seconds unprobed",

@@ -1,5 +1,7 @@
 """Orders of operators: what holds, what ends by itself, and when a drain is over."""
 
+from math import inf
+
 import pytest
 
 from lvskeeper.core.ipvs.overrides import (
@@ -96,7 +98,9 @@ def test_flows_of_udp_are_not_waited_for_where_the_kernel_moves_them() -> None:
 def test_flows_of_udp_that_the_kernel_leaves_to_a_server_are_reported() -> None:
     sticky = Service(sticks=True)
     assert "expire_nodest_conn is 0" in sticky.note(Left(1))
+    assert "write `expire_nodest_conn 1`" in sticky.note(None)
     assert sticky.note(Left(0)) == ""
+    assert "firewall mark" in Service().note(Left(1, has_udp=True))
 
 
 def test_an_order_ends_when_its_time_is_over() -> None:
@@ -209,6 +213,41 @@ def polled(*polls):
     return [(book.is_idle("web", server), bool(end)) for end in ends]
 
 
+def test_a_handshake_holds_a_drain_only_while_its_client_may_still_finish_it():
+    scanned = Left(0, closed=3, handshakes=3)
+    found = polled(*((now, scanned) for now in (0.5, 1.5, 2.5, 3.5)))
+    assert found == [(False, False)] * 3 + [(True, False)]
+
+
+def silences(*polls, service=Service()):  # noqa: B008 - it is frozen
+    server = DestKey(bytes(4), 80)
+    book = Book({Subject("web", server): Order(Kind.DRAIN, 0)})
+    ends = (book.on_left("web", service, {server: left}, now) for now, left in enumerate(polls, 10))
+    return [book.silence("web", server) for _ in ends]
+
+
+def test_a_silence_counts_when_two_polls_agree():
+    polls = (Left(2, silence=seconds) for seconds in (60, 61, 0, 63, 64))  # 63 misses an entry
+    assert silences(*polls) == [None, 61, 0, 1, 64]
+
+
+def test_a_persistent_client_that_may_return_is_never_silent():
+    holding = Service(persistent=True, templates_hold=True)
+    assert silences(*[Left(1, 1, silence=60)] * 2, service=holding) == [None, None]
+
+
+def test_without_a_listing_the_counter_of_packets_shows_the_silence():
+    polls = (Left(2, silence=inf, packets=packets) for packets in (7, 7, 7, 7, 7, 8))
+    assert silences(*polls) == [None, 0, 0, 1, 2, 0]
+
+
+def test_a_backup_ends_flows_of_udp_after_the_last_message_of_the_master():
+    server, backup = DestKey(bytes(4), 53), Service(moves=True, is_elsewhere=True)
+    book = Book({Subject("dns", server): Order(Kind.DRAIN, 0)})
+    assert not book.on_left("dns", backup, {server: Left(7)}, 4)
+    assert book.on_left("dns", backup, {server: Left(7)}, 9)
+
+
 def test_an_idle_server_stays_in_the_table_for_its_closed_connections():
     closed = Left(0, closed=3)
     assert polled((1, closed), (2, closed), (3, Left(0)))[1:] == [(True, False), (True, True)]
@@ -216,5 +255,5 @@ def test_an_idle_server_stays_in_the_table_for_its_closed_connections():
 
 def test_entries_of_unknown_state_count_as_closed_while_no_packet_passes():
     polls = ((0, 7), (9, 8), (17, 8), (18, 8), (19, 8), (20, 8), (21, 9))
-    found = polled(*((now, Left(3, packets=packets)) for now, packets in polls))
+    found = polled(*((now, Left(3, packets=packets, are_inactive=True)) for now, packets in polls))
     assert found == [(False, False)] * 5 + [(True, False), (False, False)]

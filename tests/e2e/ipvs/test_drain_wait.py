@@ -3,6 +3,7 @@
 import socket
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support.networks.forwarding_net import forwarding_network
@@ -127,3 +128,38 @@ def test_it_waits_for_open_connections_only_and_cuts_none(site, method, request)
     order(f"undrain {address}")
     mode = ["sysctl", "-n", "net.ipv4.vs.conn_reuse_mode"]
     wait_until(lambda: hosts["one"].run(mode).stdout == "1\n")
+
+
+@pytest.mark.parametrize(
+    ("site", "method"),
+    [pytest.param(file, name, id=name) for file in FILES for name in file],
+    indirect=["site"],
+)
+def test_idle_ends_the_wait_for_a_silent_client_and_cuts_none(site, method, request, capsys):
+    (hosts, daemon), port = site, PORTS[method]
+    (first, address), (_, other) = METHODS[method][1].items()
+
+    def order(line):
+        return main([*line.split(), "--vs", f"{VIP}:{port}", "--run-dir", str(daemon.run_dir)])
+
+    listener = inside(hosts[first].name, lambda: socket.create_server(("", port)))
+    order(f"weight {other} 0")
+    client = inside(hosts["client"].name, lambda: socket.create_connection((VIP, port), LIMIT))
+    server = listener.accept()[0]
+    for sock in (listener, client, server):
+        request.addfinalizer(sock.close)
+    order(f"undrain {other}")
+    request.addfinalizer(lambda: order(f"undrain {address}"))
+
+    with ThreadPoolExecutor(1) as thread:
+        waiting = thread.submit(order, f"drain {address} --idle 6 --limit 60")
+        for _ in range(5):
+            time.sleep(2)
+            used = time.monotonic()
+            client.send(b"x")
+            assert server.recv(1) == b"x"
+        assert waiting.result() == ExitStatus.OK
+    assert time.monotonic() - used >= 6
+    assert "1 open or closing connections left, silent for " in capsys.readouterr().out
+    server.send(b"x")
+    assert client.recv(1) == b"x"

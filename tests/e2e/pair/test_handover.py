@@ -145,7 +145,10 @@ def test_a_repetition_keeps_its_reason_and_another_instance_does_not_get_it(tmp_
         one.start(master=True)
         two.start(master=False)
         assert hand_over("a", "--force", "--reason", "cable") == (True, ["cable", None])
+        given = time.monotonic()
         assert hand_over("a", "--force") == (False, ["cable", None])
+        passed = time.monotonic() - given
+        assert one.snapshot().router.instances[0].handover.age >= passed
         assert hand_over("b", "--force") == (True, ["cable", ""])
         assert hand_over("--cancel", "--if-needed") == (True, [None, None])
         assert hand_over("--cancel", "--if-needed") == (False, [None, None])

@@ -21,14 +21,13 @@ from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.proc import count_packets
-from lvskeeper.kernel.system.sysctls import read_number
+from lvskeeper.kernel.system.sysctls import RUN_ESTIMATION, read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.views.director import HandoverProgressView, HandoverView, IpvsProcessView
 from lvskeeper.typing_compat import override
 from lvskeeper.units import stored
 
 _FILE: Final = "handover.json"
-RUN_ESTIMATION: Final = "net/ipv4/vs/run_estimation"
 SAVE_INTERVAL: Final = 2.0
 """Seconds between two attempts to store an order."""
 
@@ -89,7 +88,8 @@ class Handover(Component):
             hint = "Add announce to the virtual servers that other nodes serve, too."
             raise RequestError("refused", "no virtual server has announce", hint)
         reason = stored(reason) or (self._order.reason if self._order else "")
-        self._save(HandoverOrder(asyncio.get_running_loop().time(), by, reason))
+        first = self._order or HandoverOrder(asyncio.get_running_loop().time(), by, reason)
+        self._save(replace(first, reason=reason))
         self._emit(events.HandoverBegan(len(self._vips.here), by, reason))
         await self.withdraw()
 

@@ -220,11 +220,15 @@ def entries(
     return result
 
 
-def idle_entries(virtual: VirtualServerSpec, serving: Serving[DestKey]) -> dict[ServiceKey, Entry]:
-    """Return the services of *virtual* with the real servers that are not live, with weight 0."""
-    if all(share.live for share in serving.servers):
+def idle_entries(
+    virtual: VirtualServerSpec, serving: Serving[DestKey], leaving: Collection[DestKey] = ()
+) -> dict[ServiceKey, Entry]:
+    """Return the services of *virtual* with its servers that are not live or *leaving*."""
+    if not leaving and all(share.live for share in serving.servers):
         return {}
-    shares = tuple(Share(share.key, not share.live, 0) for share in serving.servers)
+    shares = tuple(
+        Share(share.key, not share.live or share.key in leaving, 0) for share in serving.servers
+    )
     return entries(virtual, Serving(shares, False), None)
 
 

@@ -345,7 +345,10 @@ def _required_by_redispatch(spec: DirectorSpec) -> tuple[Requirement, ...]:
 def _required_by_copies(spec: DirectorSpec, present: int) -> tuple[Requirement, ...]:
     """Return the sysctls for ``state_sync``; another program may have set a *present* timeout."""
     idle = min(max(spec.timeouts.tcp, present, TCP_TIMEOUT), MAX_COPY_TIMEOUT)
-    return required_for_copies(idle) if spec.state_sync and spec.state_sync.tracks else ()
+    if not (spec.state_sync and spec.state_sync.tracks):
+        return ()
+    # `copy_after` even needs the events.
+    return required_for_copies(idle) + (() if spec.state_sync.copy_after else (EVENTS,))
 
 
 def _required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:

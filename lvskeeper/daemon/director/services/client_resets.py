@@ -15,10 +15,8 @@ from msgspec.structs import replace
 from lvskeeper.core.fullnat.client_resets import TABLE, FailedServer, changes_text, resets_text
 from lvskeeper.core.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.director.base.desired_ipvs import idle_entries
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
-from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
@@ -258,11 +256,7 @@ class ClientResets(Component):
         """Expire the connections, so that even a client that reuses its port gets a live server."""
         if not self._may_set_sysctls:
             return
-        idle: dict[ServiceKey, Entry] = {}
-        time_slice = TimeSlice()
-        for virtual in list(self._virtual_servers):
-            idle |= idle_entries(virtual.spec, virtual.serving(time.monotonic()))
-            await time_slice.yield_if_used()
+        idle = await self._virtual_servers.idle({})
         news, earlier = (
             {(failure.service, failure.server) for failure in part}
             for part in (self._ended & failed, self._ended - failed)

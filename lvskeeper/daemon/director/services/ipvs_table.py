@@ -316,10 +316,14 @@ class IpvsTable:
         """
         async with self._lock:
             keys = services_of_expiry(self._desired, idle, failed)
+            keys |= (
+                idle.keys() & self._unsynced & self._desired.keys()
+            )  # their servers may be there
             rendered = {key: render_entry(idle[key], self.traits) for key in keys}
             steps = plan_expiry(await self.read(keys), rendered, failed)
             if not steps.deleting:
                 return
+            after = [step for step in steps.after if not self._adds_unwanted(step)]
             with self._reject_filter if steps.rejects else nullcontext():
                 try:
                     await self._apply(steps.before, set())
@@ -328,9 +332,13 @@ class IpvsTable:
                         self._client.apply(steps.deleting)
                     self.on_expiry()
                     self.on_change()
-                    await asyncio.sleep(EXPIRY_DELAY if steps.after else 0)
+                    await asyncio.sleep(EXPIRY_DELAY if after else 0)
                 finally:
-                    await self._apply(steps.after, set())
+                    await self._apply(after, set())
+
+    def _adds_unwanted(self, step: Operation) -> bool:
+        wanted = self._desired[step.service].destinations
+        return isinstance(step, AddDest) and step.destination.key not in wanted
 
     async def _own_services(self) -> dict[ServiceKey, Service]:
         """Return the services of a dump, with all owned ones that the kernel has."""

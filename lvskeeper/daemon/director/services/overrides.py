@@ -12,6 +12,7 @@ from typing import Final, assert_never, final
 
 from msgspec.structs import replace
 
+from lvskeeper.core.ipvs.expiry import SINCE_LINUX
 from lvskeeper.core.ipvs.overrides import (
     Book,
     Drained,
@@ -26,6 +27,7 @@ from lvskeeper.core.ipvs.overrides import (
 from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.drain_counts import DrainCounts
+from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.override_file import OverrideFile, boot_time
 from lvskeeper.daemon.director.services.override_selection import (
     check,
@@ -33,13 +35,14 @@ from lvskeeper.daemon.director.services.override_selection import (
     select,
     select_ordered,
 )
-from lvskeeper.daemon.director.services.virtual_servers import VirtualServerState
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
 from lvskeeper.daemon.ipc.requests import Override, RequestError
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.client import IpvsClient
+from lvskeeper.kernel.system.release import is_at_least
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
@@ -78,6 +81,8 @@ class Overrides:
         self._drain_ends: dict[tuple[str, DestKey], float] = {}
         self._finished_drains: deque[tuple[VirtualServerSpec, Drained, float]] = deque()
         self._conntrack = ConntrackClient()
+        self._may_move_flows = False
+        self._to_move: dict[str, set[DestKey]] = {}
 
     def close(self) -> None:
         """Close the connection to conntrack, and restore what drains have changed."""
@@ -187,6 +192,9 @@ class Overrides:
 
     def follow(self, spec: DirectorSpec, now: float) -> None:
         """Match the orders against *spec*, which now applies; :meth:`save` stores the result."""
+        is_configured = any(name == "expire_nodest_conn" for name, _ in spec.sysctls)
+        may_set = spec.manage_sysctls and not is_configured
+        self._may_move_flows = may_set and is_at_least(SINCE_LINUX)
         self._drain_ends = {
             (virtual, server): end
             for (virtual, server), end in self._drain_ends.items()
@@ -230,14 +238,32 @@ class Overrides:
             draining = self.book.draining(virtual.spec.name, map(server_key, servers))
             if draining:
                 found = self.counts.left(virtual.spec, draining, client)
-                service = service_of(virtual.spec, kernel)
+                service = self._service_of(virtual.spec, kernel)
                 for effect in self.book.on_left(virtual.spec.name, service, found, now):
                     assert isinstance(effect, Drained)
                     changed.add(virtual.spec.name)
                     self._finished_drains.append((virtual.spec, effect, now))
+                    if service.moves and not kernel.nodest:
+                        self._to_move.setdefault(virtual.spec.name, set()).add(effect.server)
                 await time_slice.yield_if_used()
         self._unsaved = self._unsaved or bool(changed)
         return changed
+
+    async def move_flows(self, virtual_servers: VirtualServers, table: IpvsTable) -> None:
+        """Remove drained servers with their UDP flows. Raises :class:`OperatorError`.
+
+        Call it before *table* applies that change itself, or IPVS drops their packets meanwhile.
+        """
+        leaving, self._to_move = self._to_move, {}
+        drained = {
+            (key, real.key_in(key))
+            for virtual in filter(None, map(virtual_servers.get, leaving))
+            for real in virtual.spec.real_servers
+            if server_key(real) in leaving[virtual.spec.name]
+            for key in virtual.spec.keys
+        }
+        if drained:
+            await table.expire(drained, await virtual_servers.idle(leaving))
 
     async def finish_drains(self) -> None:
         """Delete the flows of drained servers, and report the end of each drain.
@@ -318,17 +344,23 @@ class Overrides:
         gone = self.book.orders_of(subject.virtual, servers).gone
         # Just after a start the servers of a virtual server are not known yet.
         unknown = virtual is None and not servers and order.orphaned is None
-        are_done = (key in gone or self.book.is_idle(subject.virtual, key) for key in servers)
-        waits = order.drains and (unknown or not all(are_done))
+        busy = [
+            key for key in servers if not (key in gone or self.book.is_idle(subject.virtual, key))
+        ]
+        waits = order.drains and (unknown or bool(busy))
         polls = [self.book.left(subject.virtual, server) for server in servers]
         seen = [left for left in polls if left is not None]
-        left = Left(sum(part.connections for part in seen), sum(part.templates for part in seen))
+        left = Left(
+            sum(part.connections for part in seen),
+            sum(part.templates for part in seen),
+            has_udp=any(part.has_udp for part in seen),
+        )
         ends = [self._drain_ends.get((subject.virtual, server), -inf) for server in servers]
         state, note = "set", ""
         if order.drains:
             state = "draining" if waits else "drained"
         if virtual and waits:
-            note = service_of(virtual, kernel or _Kernel()).note(left if seen else None)
+            note = self._service_of(virtual, kernel or _Kernel()).note(left if seen else None)
         return OverrideView(
             order.kind.value,
             state,
@@ -343,6 +375,27 @@ class Overrides:
             order.reason,
             now - max(ends) if ends and min(ends) >= order.since else None,
             subject.virtual in self.counts.elsewhere,
+            self._silence(subject.virtual, busy) if waits and left.connections else None,
+        )
+
+    def _silence(self, virtual: str, servers: Iterable[DestKey]) -> float | None:
+        found = [self.book.silence(virtual, server) for server in servers]
+        known = [silence for silence in found if silence is not None]
+        least = min(known, default=inf)
+        return round(least, 1) if len(known) == len(found) and least < inf else None
+
+    def _service_of(self, virtual: VirtualServerSpec, kernel: "_Kernel") -> Service:
+        """Return how *kernel* handles the remaining connections of drained servers of *virtual*."""
+        of_udp = all(key.protocol is Protocol.UDP for key in virtual.keys)
+        nodest = kernel.nodest if of_udp else None
+        # A firewall mark may have TCP connections too.
+        may_move = self._may_move_flows and not any(key.fwmark for key in virtual.keys)
+        return Service(
+            persistent=virtual.persistence > 0,
+            templates_hold=kernel.templates == 0,
+            moves=nodest == 1 or (nodest == 0 and may_move),
+            sticks=nodest == 0 and not may_move,
+            is_elsewhere=virtual.name in self.counts.elsewhere,
         )
 
     def _author(self, order: Order) -> str:
@@ -435,7 +488,7 @@ class Overrides:
             except OperatorError:
                 break  # without conntrack there are no flows to delete
         why = "no connection is left"
-        if service_of(virtual, _Kernel()).moves:
+        if self._service_of(virtual, _Kernel()).moves:
             why = "UDP flows move to other servers with their next packet"
         if effect.overdue:
             why = "the deadline has passed"
@@ -458,18 +511,6 @@ class _Kernel:
     def __init__(self) -> None:
         self.templates = read_number(_TEMPLATES)
         self.nodest = read_number(EXPIRE_NODEST)
-
-
-def service_of(virtual: VirtualServerSpec, kernel: _Kernel) -> Service:
-    """Return how *kernel* handles the remaining connections of drained servers of *virtual*."""
-    of_udp = all(key.protocol is Protocol.UDP for key in virtual.keys)
-    nodest = kernel.nodest if of_udp else None
-    return Service(
-        persistent=virtual.persistence > 0,
-        templates_hold=kernel.templates == 0,
-        moves=nodest == 1,
-        sticks=nodest == 0,
-    )
 
 
 def _ended(subject: Subject, order: Order, why: str) -> Event:

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from operator import add
 from types import MappingProxyType
@@ -32,6 +32,7 @@ from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     changes_service,
     entries,
+    idle_entries,
     is_served,
     local_pools,
     make_pool,
@@ -478,6 +479,16 @@ class VirtualServers:
 
     def _orders(self, spec: VirtualServerSpec) -> Orders:
         return self._book.orders_of(spec.name, map(server_key, spec.real_servers))
+
+    async def idle(self, leaving: Mapping[str, Collection[DestKey]]) -> dict[ServiceKey, Entry]:
+        """Return all real servers that do not serve or are *leaving*, with weight 0."""
+        found: dict[ServiceKey, Entry] = {}
+        time_slice, loop = TimeSlice(), asyncio.get_running_loop()
+        for item in list(self):
+            serving = item.serving(loop.time())
+            found |= idle_entries(item.spec, serving, leaving.get(item.spec.name, ()))
+            await time_slice.yield_if_used()
+        return found
 
     async def want(self, virtual_servers: Iterable[VirtualServerState], table: IpvsTable) -> None:
         """Set the desired entries of *virtual_servers* in *table* from their current health.

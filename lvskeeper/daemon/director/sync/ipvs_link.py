@@ -18,6 +18,7 @@ from lvskeeper.core.ipvs.sync_messages import (
     encode_beat,
     encode_connections,
 )
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey
 from lvskeeper.core.sync.ownership.ipvs_transfer import (
     IDLE_TIMEOUT,
     IpvsTransfer,
@@ -27,12 +28,19 @@ from lvskeeper.core.sync.ownership.ipvs_transfer import (
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.director.sync.tracked_connections import read_split
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, count_packets, open_connections
+from lvskeeper.kernel.ipvs.proc import (
+    LISTING_TIMEOUT,
+    count_packets,
+    open_connections,
+    recent_entries,
+)
 from lvskeeper.kernel.ipvs.sync_socket import SyncSocket
 from lvskeeper.kernel.netlink.rtnetlink import is_own_address
 
 FILL_TIMEOUT: Final = 60.0
 """Timeout in seconds for listing the connections; a stop does not wait for the listing."""
+BUFFER_TIME: Final = 4.0
+"""Seconds; the kernel collects its messages for up to 3, and the listing rounds."""
 
 
 @final
@@ -96,6 +104,32 @@ class IpvsLink:
             messages = encode_connections(self.daemon.sync_id, found)
             await asyncio.to_thread(self._socket.send_slowly, messages)
             transfer.on_sent(selection.nodes, time.monotonic())
+
+    def send_young(
+        self,
+        spec: DirectorSpec,
+        timeouts: Timeouts,
+        sent: set[tuple[DestKey, DestKey]],
+        *,
+        carries_nat: bool,
+    ) -> None:
+        """Send the connections that the kernel may not have sent yet, if their VIP has left.
+
+        It blocks. It skips those in *sent*, and adds the others: a second message would reset the
+        state that they have reached on the peer.
+        """
+        services, is_held, moving = ServiceLookup(spec), cache(is_own_address), set(spec.moving)
+        found = []
+        for is_handshake, entry in recent_entries(timeouts.tcp, BUFFER_TIME):
+            vip, key = entry.virtual.address, (entry.client, entry.virtual)
+            if vip not in moving or is_held(vip) or key in sent:
+                continue
+            young = services.connection(*entry[:4])
+            if young and (young.forward not in TRANSLATING or (carries_nat and not young.fwmark)):
+                found.append(young._replace(is_handshake=is_handshake))
+                sent.add(key)
+        with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it
+            self._socket.send_slowly(encode_connections(self.daemon.sync_id, found))
 
     def _listed(self, timeouts: Timeouts, limit: float) -> Iterator[tuple[ListedConnection, float]]:
         for entry in takewhile(lambda _: not self._closed, open_connections(limit)):

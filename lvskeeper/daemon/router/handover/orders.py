@@ -210,10 +210,13 @@ class HandoverOrders(Component):
         names = [self._instances.runtimes[key].name for key in keys]
         unchecked = not all(doubt.peer for doubt in doubts)
         lowered = max((doubt.lowered for doubt in doubts), default=0)
-        earlier = (self._order_of[key].reason for key in keys if key in self._order_of)
-        now, reason = self._loop.time(), stored(request.reason) or next(earlier, "")
+        earlier = [self._order_of[key] for key in keys if key in self._order_of]
+        now = self._loop.time()
+        reason = stored(request.reason) or (earlier[0].reason if earlier else "")
         known_loss = self._election.greatest_loss(keys, now)
         order = Order(now, by, reason, unchecked, lowered, known_loss)
+        if len(earlier) == len(keys):  # a repetition
+            order = replace(order, since=earlier[0].since, by=earlier[0].by)
         if request.instances:
             self._orders.update(dict.fromkeys(names, order))
         else:

@@ -329,3 +329,10 @@ def test_copies_get_timeouts_that_outlast_those_in_ipvs(tmp_path, changes, wante
     tree.keeper.apply(replace(SPEC, **{"state_sync": StateSyncSpec()} | changes), MAINLINE)
     assert [tree.read(prefix + name) for name in defaults] == wanted
     assert not [*tree.keeper.problems()]
+
+
+def test_a_connection_reports_its_end_even_if_it_began_without_conntrackd(tmp_path):
+    tree = Tree(tmp_path)
+    tree.write("netfilter/nf_conntrack_events", 2)
+    tree.keeper.apply(replace(SPEC, state_sync=StateSyncSpec()), MAINLINE)
+    assert tree.read("netfilter/nf_conntrack_events") == 1

@@ -11,7 +11,12 @@ from support.networks.fullnat_net import empty_namespace, run
 from support.waiting import until
 
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState, Timeouts
-from lvskeeper.core.ipvs.sync_messages import PORT, ListedConnection
+from lvskeeper.core.ipvs.sync_messages import (
+    PORT,
+    ListedConnection,
+    OpenConnection,
+    encode_connections,
+)
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.sync import ipvs_link
 from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink
@@ -141,3 +146,28 @@ async def test_a_second_master_sends_only_when_it_has_had_a_packet(site, monkeyp
     assert not await site.meet(-inf)
     monkeypatch.setattr(ipvs_link, "count_packets", lambda: 8)
     assert await site.meet(-inf)
+
+
+@pytest.mark.parametrize(
+    ("forward", "vip", "is_sent"),
+    [(Forward.DR, OTHER, True), (Forward.DR, HELD, False), (Forward.NAT, OTHER, False)],
+)
+async def test_a_young_connection_is_sent_once_its_vip_has_left(
+    site, monkeypatch, forward, vip, is_sent
+):
+    site.connect(forward, vip)
+    monkeypatch.setattr(ipvs_link, "recent_entries", lambda *_: [(True, *site.listed)])
+    sent = set()
+    for _ in range(2):
+        site.link.send_young(site._spec, TIMEOUTS, sent, carries_nat=False)
+    site.link._socket.send(b"end")
+    messages = list(iter(lambda: site._peer.recv(2048), b"end"))
+    assert [message[16:18] for message in messages] == [b"\0\3"] * is_sent  # SYN_RECV
+
+
+@pytest.mark.parametrize("forward", [Forward.NAT, Forward.DR, Forward.TUN])
+async def test_a_flow_of_udp_does_not_count_as_active_on_the_peer(forward):
+    (message,) = encode_connections(
+        1, [OpenConnection(Protocol.UDP, CLIENT, HELD, SERVER, forward)]
+    )
+    assert int.from_bytes(message[12:16]) & 0x100  # IP_VS_CONN_F_INACTIVE

@@ -1,0 +1,13 @@
+"""Compares the release of a kernel with a version of Linux."""
+
+import os
+import re
+
+
+def is_at_least(version: str, release: str = os.uname().release) -> bool:
+    """Return whether *release*, by default the running one, is *version* or newer."""
+    return _numbers(release) >= _numbers(version)
+
+
+def _numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", version)))
