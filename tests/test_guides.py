@@ -31,10 +31,11 @@ NO_KEYWORDS = {
     "be_liberal", "ignore_invalid_rst", "close_wait", "max_retrans", "ip_vs_ftp",
     "nf_conntrack_events", "nf_conntrack_tcp_timeout_time_wait", "drain_options", "scrape_interval",
     "extern_learn", "timeout_max_retrans", "timeout_unacknowledged",
-    "proxy_protocol_networks", "real_ip_header", "set_real_ip_from",
+    "proxy_protocol_networks", "real_ip_header", "set_real_ip_from", "changed_files",
     "postscreen_upstream_proxy_protocol", "smtpd_upstream_proxy_protocol",
+    "pg_is_in_recovery", "read_only", "is_replica", "silent_for",
 }  # fmt: skip
-"""Settings of the kernel and of other programs."""
+"""Settings of the kernel and of other programs, and fields of JSON."""
 ALL = "\n".join(TEXTS.values())
 BLOCKS = [
     block

@@ -20,6 +20,6 @@ all:
       vars:
         service_address: "{{ ansible_host }}" # the IP address to which the directors send clients
         release: "1" # change it to deploy
-        drain_options: --limit 20m # a client that has vanished counts for 15 minutes
+        drain_options: --idle 1m --limit 20m # keep --idle above the time of your slowest answer
         release_file: /var/lib/deployed-release
         deploy_command: systemctl restart nginx

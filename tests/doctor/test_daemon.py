@@ -1,5 +1,6 @@
 """What doctor says of a daemon that lacks something, or keeps dying."""
 
+import json
 import os
 import re
 import signal
@@ -84,13 +85,18 @@ def test_status_and_doctor_say_what_differs_from_the_disk(laboratory, tmp_path: 
         found = command(*words, "--run-dir", tmp_path / "run").out
         return re.findall("the running configuration differs from (.*) on the disk", found)
 
+    def in_json():
+        shown = command("status", "-o", "json", "--run-dir", tmp_path / "run").out
+        return json.loads(shown)["changed_files"]
+
     with Daemon(laboratory.director, file, tmp_path / "run") as daemon:
         daemon.start()
         file.touch()
-        assert notes("status") == []
+        assert notes("status") == in_json() == []
         file.write_text(f"# changed\n{file.read_text()}")
         old.rename(new)
         assert notes("status") == [f"{old}, {new}, {file}"]
+        assert in_json() == [str(old), str(new), str(file)]
         assert notes("doctor", "--listen", "0") == notes("status")
         assert command("reload", "--run-dir", tmp_path / "run").status == 0
         assert notes("status") == []

@@ -211,16 +211,23 @@ def test_both_directors_reboot_in_turn(pair):
             machine.wait_for_boot()
 
 
-def test_both_directors_get_a_new_package_in_turn(pair, release_package, tmp_path):
+def test_both_directors_get_a_new_package_and_go_back(pair, release_package, tmp_path):
     shutil.copy(upgraded(release_package, tmp_path), pair.ansible.folder / "lvskeeper.deb")
     with pair.serving(VISITS), pair.keeping_connections():
         pair.ansible.apply("upgrade.yml")
     assert all("+next" in machine.run("lvskeeper --version") for machine in pair.machines)
 
+    shutil.copy(release_package, pair.ansible.folder / "lvskeeper.deb")
+    with pair.serving(VISITS), pair.keeping_connections():
+        pair.ansible.run("upgrade.yml")
+    for machine in pair.machines:
+        running = json.loads(machine.run("lvskeeper status -o json"))["daemon"]["version"]
+        assert "+next" not in running
+
 
 def test_the_servers_are_deployed_and_a_failed_one_is_rolled_back(pair):
     ansible, machine = pair.ansible, pair.machines[1]
-    ansible.edit("inventory.yml", "--limit 20m", "--limit 30s")
+    ansible.edit("inventory.yml", "--idle 1m --limit 20m", "--idle 10s --limit 30s")
     failing = "deploy.yml --limit web2 -e release=2 -e deploy_command=/bin/false"
     with pair.serving(CALM_VISITS):
         ansible.apply("deploy.yml")

@@ -188,6 +188,7 @@ PARTS = (
     )),
     Part("ansible", "conf/ansible, orders, alerts", (
         Files("playbooks", "package/ansible_test.py", load=Load.MACHINE),
+        Files("lint", "package/ansible_lint_test.py", load=Load.ONE_PROCESSOR),
     )),
     Part("mistakes", "hints, problems, doctor", (
         Files("mistakes", "package/mistakes_test.py", load=Load.ONE_PROCESSOR),

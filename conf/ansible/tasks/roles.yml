@@ -1,4 +1,5 @@
-- ansible.builtin.import_tasks: all.yml
+- name: Make sure that all directors take part
+  ansible.builtin.import_tasks: all.yml
 
 - name: Ask for the role
   ansible.builtin.command: lvskeeper status --is-master web

@@ -200,7 +200,7 @@ def _text(client: Client, snapshot: "Snapshot", args: argparse.Namespace) -> str
     if args.output == "json":
         import msgspec
 
-        shown = msgspec.json.encode(_part(snapshot, args.part))
+        shown = msgspec.json.encode(_part(client, snapshot, args.part))
         return msgspec.json.format(shown, indent=2).decode() + "\n"
     if args.part is None:
         from lvskeeper.cli.outdated import outdated
@@ -212,10 +212,14 @@ def _text(client: Client, snapshot: "Snapshot", args: argparse.Namespace) -> str
     )
 
 
-def _part(snapshot: "Snapshot", part: str | None) -> object:
+def _part(client: Client, snapshot: "Snapshot", part: str | None) -> object:
     match part:
         case None:
-            return snapshot
+            from msgspec.structs import asdict
+
+            from lvskeeper.cli.outdated import unloaded_files
+
+            return asdict(snapshot) | {"changed_files": unloaded_files(client)}
         case "vrrp":
             return snapshot.router
         case "bfd":
