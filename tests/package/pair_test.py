@@ -171,7 +171,7 @@ def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair,
     network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
 
     procedure = commands(page("guides/reboot"))
-    handover = procedure.removesuffix(" && reboot")
+    handover = procedure.partition(" && ")[0]  # Prometheus does not run yet
     with contextlib.ExitStack() as stack:
         connections = [stack.enter_context(network.connect(SERVICE)) for _ in range(CONNECTIONS)]
         servers = [who(connection)["server"] for connection in connections]
