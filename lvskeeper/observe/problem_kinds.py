@@ -257,6 +257,13 @@ class ProblemKind(_Facts, Enum):
         "Repair it, or give a slow one more `warmup`; `lvskeeper explain instance {}` has details.",
         alert="ResourceFails",
     )
+    RESOURCE_CRASHES = _Facts(
+        Cost.RISK,
+        "The program of a resource stops working again and again.",
+        "Its clients fail each time, until lvskeeper has restarted it.",
+        "Read the program's log, and `lvskeeper events -e resource_failed`. This problem expires.",
+        stops_ready=False,
+    )
     RESOURCE_STAYS = _Facts(
         Cost.RISK,
         "A resource does not stop.",

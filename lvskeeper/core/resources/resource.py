@@ -14,6 +14,10 @@ RESTART_DELAY: Final = 300.0
 """Seconds after its warm-up until a resource that never works is restarted; it may only be slow."""
 PROBATION: Final = 6
 """Intervals after a start in which its end counts as a failed start, as in a crash loop."""
+MIN_CRASHES: Final = 3
+"""How many crashes of a program are a problem, if no :data:`QUIET_TIME` lies between them."""
+QUIET_TIME: Final = 1800.0
+"""Seconds without a crash after which the earlier crashes no longer count."""
 
 
 def doubled(seconds: float, times: int) -> float:
@@ -86,6 +90,7 @@ class Resource:
         self._ended_at = self._doubted_at = self._started_at = -inf
         self._doubts = 0
         """How many commands in a row were due because of :meth:`verify`."""
+        self._crashes, self._quiet_at = 0, -inf
 
     @property
     def may_run(self) -> bool:
@@ -108,6 +113,10 @@ class Resource:
         exists = self.spec.has_check if self._next is Action.CHECK else self.spec.has_stop
         return self._next if exists else Action.START
 
+    def repeated_crashes(self, now: float) -> int:
+        """Return how often its program has lately stopped working, or 0 if that is no problem."""
+        return self._crashes if self._crashes >= MIN_CRASHES and now < self._quiet_at else 0
+
     def want(self, now: float, *, started: bool) -> None:
         """Note which state it must reach."""
         if started and self.phase in {Phase.STOPPING, Phase.STOPPED}:
@@ -120,6 +129,7 @@ class Resource:
     def _begin(self, phase: Phase, now: float) -> None:
         self._enter(phase, now)
         self.failures, self._first_start, self._is_new = 0, inf, False
+        self._quiet_at = -inf
 
     def verify(self, now: float) -> None:
         """Make its check due, or its start if it has no check."""
@@ -187,6 +197,9 @@ class Resource:
                 self._is_suspect, self.due = True, now + FIRST_PAUSE
                 return
             self.failures += self._is_new
+            if spec.has_stop:  # a cloud's address does not crash: another master takes it
+                self._crashes = self._crashes + 1 if now < self._quiet_at else 1
+                self._quiet_at = now + QUIET_TIME
             self._enter(Phase.STARTING, now, Action.STOP)
         elif age < spec.warmup and not is_late:
             self._wait_for_check(now)

@@ -222,6 +222,7 @@ class Resources(Component):
         is_expected = action is Action.CHECK and found.phase is Phase.UNKNOWN
         ok = outcome.ok and not outcome.timed_out
         unit.blocked_until = now + FIRST_PAUSE if result.host else -inf
+        earlier_crashes = found.repeated_crashes(now)
         unit.chain.on_end(step, now, ok=None if is_lost else ok)
         if ok and not is_lost:
             if found.phase is Phase.STARTED and not found.failures:
@@ -232,6 +233,8 @@ class Resources(Component):
             how, output = how_it_failed(outcome), outcome.output.strip()
             if not (action is Action.CHECK and found.is_warming):
                 self._emit(events.ResourceFailed(name, action.value, how, found.failures, output))
+        if (crashes := found.repeated_crashes(now)) > earlier_crashes:
+            self._emit(events.ResourceKeepsCrashing(name, crashes))
         self._review()
 
     def _report_success(self, step: Step, before: Phase, outcome: ScriptOutcome) -> None:
@@ -287,6 +290,7 @@ class Resources(Component):
             is_overdue=is_unchecked and now - found.since > found.spec.interval,
             gave_way=_gave_way(found, chain),
             diagnosis=self._checks.diagnoses.get(probe.name) if probe else None,
+            repeated_crashes=found.repeated_crashes(now),
         )
 
     @override

@@ -40,3 +40,15 @@ class ResourceFailed(Event, frozen=True):
     reason: Annotated[str, "its exit status, or why it has none"]
     failures: Annotated[int, "failed attempts in a row"]
     output: Annotated[str, "the end of its output"]
+
+
+@final
+class ResourceKeepsCrashing(Event, frozen=True):
+    """The program of a resource has stopped working yet again, and is restarted."""
+
+    NAME: ClassVar = "resource_keeps_crashing"
+    LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.RESOURCE_CRASHES,)
+    CURE: ClassVar = "Read the program's own log."
+    resource: Annotated[str, "its name"]
+    crashes: Annotated[int, "how often so far"]

@@ -383,6 +383,9 @@ def _of_resources(instance: InstanceView) -> Iterator[ProblemEntry]:
             f"resource '{resource.name}' of instance {instance.name}",
             resource.for_seconds,
         )
+        if resource.repeated_crashes:
+            text = f"{who} keeps crashing, {resource.repeated_crashes} times so far"
+            yield ProblemEntry(Kind.RESOURCE_CRASHES, instance.name, text)
         if resource.is_overdue:
             kind, text = Kind.RESOURCE_FAILS, f"{who} is still starting, and has passed no check"
         elif resource.state == Phase.STARTING.value and resource.failures:

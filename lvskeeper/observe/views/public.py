@@ -55,7 +55,8 @@ SHOWN: Final = {
     "interfaces excluded dummy_devices up_seconds restrained handover lacks_adverts link_notes "
     "order_notes lowered_by fault_kinds claims resources changed_rules configured_source lacks "
     "primary_only is_replica masterless_for second_primary_for",
-    "ResourceView": "name state for_seconds failures failure waits_for_peer gave_way diagnosis",
+    "ResourceView": "name state for_seconds failures failure waits_for_peer gave_way diagnosis "
+    "repeated_crashes",
     "TermView": "name value",
     "TrackView": "name well weight reverse value decision failure impairs diagnosis cannot_run "
     "primary_only is_replica",

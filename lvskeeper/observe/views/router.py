@@ -103,6 +103,8 @@ class ResourceView(Struct, frozen=True):
     """Whether it has been starting for longer than its interval, and its checks fail."""
     diagnosis: Diagnosis | None = None
     """What is known about the failure of its ``vrrp_check``."""
+    repeated_crashes: int = 0
+    """How often its program has lately stopped working; 0 while that is too rare for a problem."""
 
 
 @final

@@ -103,6 +103,34 @@ def test_a_crash_loop_fails_until_the_program_has_worked_for_six_intervals(inter
     assert run.state == ("started", 0, True)
 
 
+def crash_after(run, seconds):
+    """Let the program work for that time, crash and restart; return the crashes that count."""
+    run("+" * (seconds // 10) + "--+++")
+    return run.resource.repeated_crashes(run.now)
+
+
+def test_the_third_crash_is_a_problem_for_half_an_hour_but_no_failure():
+    run = Run()
+    assert [crash_after(run, 1700) for _ in range(4)] == [0, 0, 3, 4]
+    assert run.state == ("started", 0, False)
+    assert [run.resource.repeated_crashes(run.now + it) for it in (1790, 1810)] == [4, 0]
+    assert [crash_after(run, seconds) for seconds in (1810, 300, 300)] == [0, 0, 3]
+
+
+def test_the_crashes_end_with_the_role():
+    run = Run()
+    assert [crash_after(run, 300) for _ in range(3)] == [0, 0, 3]
+    run.resource.want(run.now, started=False)
+    assert run.resource.repeated_crashes(run.now) == 0
+
+
+@pytest.mark.parametrize("spec", [SERVICE, ADDRESS])
+def test_neither_a_lost_probe_nor_a_lost_address_is_a_crash(spec):
+    run = Run(spec)
+    run("++" + "-++" * 5)
+    assert run.resource.repeated_crashes(run.now) == 0
+
+
 def test_the_first_start_of_a_new_daemon_is_no_crash_loop():
     run = Run(is_known=False)
     assert (run("--++"), run.state) == ("check@0 start@0 start@1 check@1.5", ("started", 0, False))

@@ -139,10 +139,31 @@ def a_stop_that_fails_is_no_successful_handover(folder):
         assert "a resource of front has not stopped here" in done.stderr
 
 
+def a_program_that_keeps_crashing_is_a_problem(folder):
+    runs = folder / "runs"
+    block = f"""vrrp_resource address {{
+start_command "/usr/bin/touch {runs}"
+check_command "/usr/bin/test -e {runs}"
+stop_command "/bin/true"
+interval 1
+attempts 5
+}}
+"""
+    with pair_in_a_cloud(folder, block) as (_, _, first, _):
+        first.daemon.start()
+        for starts in (1, 2, 3):
+            wait_until(lambda n=starts: len(first.daemon.events("resource_started")) == n)
+            runs.unlink()
+        assert first.wait_for("resource_keeps_crashing").fields["crashes"] == 3
+        assert "instance front keeps crashing, 3 times" in first.command("status").stdout
+        assert 'kind="resource_crashes"' in first.command("metrics").stdout
+
+
 ends, test_story = side_by_side([
     three_calls_fail, a_call_hangs, one_director_is_refused, the_cloud_is_down,
     the_loser_of_two_masters_calls_last, a_reload_and_a_crash_restart_nothing,
     a_stop_that_fails_is_no_successful_handover, a_start_without_effect_is_no_successful_handover,
+    a_program_that_keeps_crashing_is_a_problem,
 ])  # fmt: skip
 
 

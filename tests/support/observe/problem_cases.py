@@ -198,6 +198,7 @@ def cases():
         Kind.TAKEOVER_HELD: with_instance(backup, restrained="its checks cannot run"),
         Kind.NOTIFY_FAILED: with_router(master, refusals=refusal(Kind.NOTIFY_FAILED, part="one")),
         Kind.RESOURCE_FAILS: with_resource(master, "starting", 2, "start: exit status 1"),
+        Kind.RESOURCE_CRASHES: with_resource(master, "started", 0, repeated_crashes=3),
         Kind.RESOURCE_STAYS: with_resource(backup, "stopping", 2, "stop: exit status 1"),
         Kind.RESOURCE_GAVE_WAY: with_resource(backup, "stopped", 0, gave_way=True),
         Kind.SILENT_LINK: with_silent_link(master),
