@@ -26,7 +26,7 @@ from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wante
 from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component
-from lvskeeper.daemon.director.base.shared_machine import own_entries
+from lvskeeper.daemon.director.base.shared_machine import own_entries, own_servers
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, needs_ipvs
 from lvskeeper.daemon.director.base.steps import Steps
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
@@ -89,7 +89,7 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.dns import load_reader
-from lvskeeper.units import format_duration
+from lvskeeper.units import Address, format_duration
 
 if TYPE_CHECKING:
     from lvskeeper.observe.events.event import Event
@@ -126,6 +126,8 @@ class Reconciler:
         self._adopted = False
         """Whether :attr:`spec` is a real configuration: not before the first one, or in a stop."""
         self._wanted_entries = 0
+        self._own_servers: frozenset[Address] = frozenset()
+        """The real servers that were this machine when :attr:`spec` was applied."""
         self._blocked: dict[str, dict[DestKey, str]] = {}
 
         self._unread = _report_unreadable(emit, run_dir, state_dir)
@@ -278,7 +280,23 @@ class Reconciler:
 
             # Last, so that the file has the virtual addresses that were just added.
             await self.ownership.note_changes(table)
+        self._own_servers = own_servers(spec, self.nft_ruleset.own)
         return outcome
+
+    async def follow_own_addresses(self) -> None:
+        """Apply :attr:`spec` again if this machine has got or lost the address of a real server.
+
+        DHCP may bring that address after the start. Raises :class:`OperatorError`.
+        """
+        if self.table is None or self.table.traits.native_fullnat:
+            return
+        spec = self.spec
+        found = await asyncio.to_thread(lambda: own_servers(spec, machine_addresses()))
+        if found != self._own_servers:
+            async with self.changing:
+                if spec is self.spec:  # a reload or a stop may have waited for the lock
+                    async with self.prepared(spec, reload=False):
+                        await self.apply(spec)
 
     async def _prepare_ruleset(self, spec: DirectorSpec) -> None:
         self.nft_ruleset.own = await asyncio.to_thread(machine_addresses)

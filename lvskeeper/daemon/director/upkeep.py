@@ -32,6 +32,9 @@ mistake a longer pause for a stuck IPVS process.
 SLOW_TURN_INTERVAL: Final = 2.0
 """Seconds between two checks of addresses and sysctls, and between retries of failed work."""
 
+OWN_ADDRESSES_SHARE: Final = 0.002
+"""Largest share of time for listing the machine's addresses, of which there may be thousands."""
+
 DRAIN_SHARE: Final = 0.5
 """Largest share of time for counting the connections of draining servers."""
 
@@ -104,6 +107,14 @@ class Upkeep:
         )
         yield Job("flows without LIP", ruleset.forget_untranslated, wait=ruleset.gap_ended.wait)
         yield Job("addresses", self._follow_network, wait=reconciler.host.changed)
+        yield Job(
+            "own addresses",
+            reconciler.follow_own_addresses,
+            SLOW_TURN_INTERVAL,
+            share=OWN_ADDRESSES_SHARE,
+            longest=MAX_DRIFT_INTERVAL,
+            when=is_steady,
+        )
         yield Job("slow start", self._raise_weights, STEP_INTERVAL, STEP_SHARE, SLOW_TURN_INTERVAL)
         yield Job(
             "drains",

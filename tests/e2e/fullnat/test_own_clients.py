@@ -125,3 +125,21 @@ def test_direct_routing_serves_after_the_master_has_got_its_address_again(tmp_pa
             route = master.run(["ip", "route", "get", address(FRONT, family, 2)]).stdout
             assert f" src {address(FRONT, family, MASTER)} " in route
         assert site.reached(OUTSIDE, direct) == {*NODES}
+
+
+def test_a_director_that_is_a_real_server_gets_its_address_after_the_start(tmp_path):
+    both, services = (MASTER, BACKUP), [Service(it, "TCP", "", 4) for it in ("FNAT", "DR")]
+    expected = {"FNAT": {OUTSIDE: both, BACKUP: both}, "DR": {OUTSIDE: both, BACKUP: [BACKUP]}}
+    with Site(tmp_path, both, both, services).running() as site:
+        host, daemon = site.hosts[BACKUP], site.daemons[BACKUP]
+        own = f"{address(FRONT, 4, BACKUP)}/24 dev {FRONT}"
+        assert daemon.stop() == 0
+        host.ip(f"address delete {own}")
+        daemon.start()
+        host.ip(f"address add {own}")
+
+        def wrong():
+            return wrong_cells(site, expected, services)
+
+        wait_until(lambda: not wrong(), wrong)
+        assert_ruleset_loads_again(site, BACKUP)

@@ -30,13 +30,18 @@ def shared_machine(spec: DirectorSpec, own: AbstractSet[Address]) -> SharedMachi
     return SharedMachine(frozenset(services), frozenset(fellows))
 
 
+def own_servers(spec: DirectorSpec, own: AbstractSet[Address]) -> frozenset[Address]:
+    """Return the real servers that are the machine with the addresses *own*."""
+    servers = (server.address for virtual in spec.virtual_servers for server in virtual.servers)
+    return frozenset(filter(own.__contains__, servers))
+
+
 def own_entries(spec: DirectorSpec, own: AbstractSet[Address]) -> dict[ServiceKey, Entry]:
     """Return the IPVS services that pass packets of the active director to this machine itself."""
     result: dict[ServiceKey, Entry] = {}
     if not shared_machine(spec, own).used:
         return result
-    servers = {server.address for virtual in spec.virtual_servers for server in virtual.servers}
-    for address in sorted(servers & own):
+    for address in sorted(own_servers(spec, own)):
         key = ServiceKey(Family.of(address), Protocol.TCP, fwmark=FELLOW_MARK)
         itself = DestKey(address, 0)
         service = Service(key, "rr", prefix=key.family.host_prefix)
