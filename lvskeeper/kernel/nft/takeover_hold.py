@@ -11,7 +11,7 @@ from typing import Final, final
 from lvskeeper.core.fullnat.nft_parts import SWITCH, TABLE
 from lvskeeper.core.sync import direct_hold
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.nft.nfnetlink import INET, NESTED, NFTABLES, request
+from lvskeeper.kernel.nft.nfnetlink import GET_TABLE, INET, NESTED, NFTABLES, TABLE_NAME, request
 from lvskeeper.kernel.nft.transactions import TransactionSocket
 from lvskeeper.kernel_names import numbered
 from lvskeeper.netlink import NLM_F_CREATE, attribute
@@ -44,11 +44,15 @@ class HoldSwitch:
         IPVS process has run. It blocks while the kernel handles another program's transaction.
         Raises :class:`OperatorError` if the kernel refuses.
         """
-        found = [self._turn_on(table, seconds) for table in (TABLE, direct_hold.TABLE)]
+        found = [self._turn_on(table, seconds) for table in (direct_hold.TABLE, TABLE)]
         return any(found)
 
     def _turn_on(self, table: str, seconds: float) -> bool:
+        name = attribute(TABLE_NAME, numbered(table).encode() + b"\0")
         try:
+            # The kernel takes milliseconds to refuse a transaction.
+            if not self._socket.finds(request(GET_TABLE, 0, 1, INET, name)):
+                return False
             self._socket.run(transaction(table, seconds))
         except FileNotFoundError:
             return False

@@ -1,6 +1,7 @@
 """Sends nftables transactions as netlink messages, without nft."""
 
 import contextlib
+import errno
 import os
 import socket
 from collections.abc import Iterable, Iterator
@@ -31,6 +32,11 @@ class TransactionSocket:
         self._socket.send(b"".join((_BEGIN, *requests, _END)))
         if errors := list(self._errors()):
             raise OSError(errors[0], os.strerror(errors[0]))
+
+    def finds(self, question: bytes) -> bool:
+        """Return whether the kernel has the object that *question* asks for; it does not block."""
+        self._socket.send(question)
+        return errno.ENOENT not in list(self._errors())
 
     def _errors(self) -> Iterator[int]:
         """Yield the error numbers; the kernel has already answered inside the send."""
