@@ -322,12 +322,19 @@ def _election(old: InstanceSpec, new: InstanceSpec, prefix: str) -> Iterator[Cha
             yield Change(f"{text}, and it preempts{_MOVES}", Effect.CONNECTIONS, _NEWS)
         else:
             yield Change(text, Effect.IN_PLACE, _NEWS)
+    else:
+        yield from _marks(old.tracks, new.tracks, prefix)
     if old.preempt and not new.preempt:
         yield Change(f"{prefix}nopreempt", Effect.IN_PLACE, _NEWS)
     elif new.preempt and not old.preempt and new.primary_only:
         yield Change(f"{prefix}preempt, without effect beside primary_only", Effect.NOTHING, _NEWS)
     elif new.preempt and not old.preempt:
         yield Change(f"{prefix}preempt{_MOVES}", Effect.CONNECTIONS, _NEWS)
+
+
+def _marks(old: Sequence[Track], new: Sequence[Track], prefix: str) -> Iterator[Change]:
+    if old != new and _unmarked(old) == _unmarked(new):
+        yield Change(f"{prefix}primary_only changed in what it tracks", Effect.IN_PLACE, _NEWS)
 
 
 def _unmarked(tracks: Sequence[Track]) -> tuple[Track, ...]:
@@ -427,6 +434,7 @@ def _groups(old: RouterSpec, new: RouterSpec) -> Iterator[Change]:
         if then != now:
             text = f"{words}: what it tracks changed{_MOVES}"
             yield Change(text, Effect.CONNECTIONS, _NEWS)
+        yield from _marks(was.spec.tracks, group_config.spec.tracks, f"{words}: ")
         if replace(was, spec=group_config.spec) != group_config:
             yield Change(f"{words}: notify scripts changed", Effect.NOTHING, _NEWS)
     for name in before.keys() - after.keys():
