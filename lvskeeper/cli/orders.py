@@ -122,7 +122,7 @@ def add_deadline(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--idle", type=duration, default=inf, metavar="TIME",
         help="like --wait, but also return once all its connections have been silent for this "
-        "time, as those of clients that have vanished; it cuts none",
+        "time, as when their clients have vanished; it cuts none",
     )  # fmt: skip
     add_limit(parser, "the drain goes on (default: none)", inf)
 
@@ -450,7 +450,7 @@ def wait_for_nodes(
 
 
 def _draining(orders: Sequence[SharedOrder], served: set[tuple[str, str]]) -> list[OverrideView]:
-    """Return the drains that go on, without those of a backup for *served* subjects."""
+    """Return the drains that go on, without a backup's drains of *served* subjects."""
     return [
         view
         for order in orders

@@ -166,7 +166,7 @@ class Left(Struct, frozen=True):
     closed: int = 0
     """Further entries. The server stays in the table for them, so that late packets reach it."""
     handshakes: int = 0
-    """Those of the further entries whose handshake has not been finished, as after a port scan."""
+    """How many of the further entries are unfinished handshakes, as after a port scan."""
     silence: float | None = None
     """Seconds since the last packet of the *connections* that are listed; ``None`` if unknown."""
     packets: int | None = None

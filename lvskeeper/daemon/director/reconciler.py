@@ -72,6 +72,7 @@ from lvskeeper.daemon.director.sync.removed_servers import RemovedServers
 from lvskeeper.daemon.director.sync.split import SplitClaims
 from lvskeeper.daemon.director.sync.sync_status import SyncStatus
 from lvskeeper.daemon.director.sync.young_connections import YoungConnections
+from lvskeeper.daemon.director.sync.young_entries import YoungEntries
 from lvskeeper.daemon.ipc.channel import Mail
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.runtime.saved_file import unreadable_states
@@ -170,20 +171,6 @@ class Reconciler:
         handshakes = Handshakes(
             self, self.virtual_servers, self.health, self.flush, lips.on_failed_client
         )
-        self.exchange = exchange = Exchange()
-        self._ipvs_sync = ipvs = IpvsSync(self, exchange.role)
-        self.young = young = YoungConnections(
-            self,
-            lambda: exchange.sends and not self.vips.withheld,
-            lambda: exchange.allows_hiding(time.monotonic()),
-        )
-        process = ConntrackdProcess(emit, run_dir, state_dir)
-        direct_hold = DirectHold(self, self.nft_ruleset)
-        self.sync_status = SyncStatus(
-            self, exchange, process, ipvs, is_late=lambda: young.is_late, held=direct_hold.held
-        )
-        self._state_sync = sync = ConntrackSync(self, process, young, self.sync_status)
-        self._hold_hooks = HoldHooks(self, self.nft_ruleset)
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -197,7 +184,31 @@ class Reconciler:
             agents,
             LipUsageMonitor(self, self._frees_local_ports),
             self.handover,
+            *self._make_state_sync(state_dir),
+            ReusedPorts(self, self.nft_ruleset),
+            Firewalls(self, self.nft_ruleset, self._track_connections),
+        )
+
+    def _make_state_sync(self, state_dir: Path) -> tuple[Component, ...]:
+        """Return the components of ``state_sync``."""
+        self.exchange = exchange = Exchange()
+        self._ipvs_sync = ipvs = IpvsSync(self, exchange.role)
+        self._young_entries = YoungEntries(self, exchange.role, ipvs)
+        self.young = young = YoungConnections(
+            self,
+            lambda: exchange.sends and not self.vips.withheld,
+            lambda: exchange.allows_hiding(time.monotonic()),
+        )
+        process = ConntrackdProcess(self.emit, self.run_dir, state_dir)
+        direct_hold = DirectHold(self, self.nft_ruleset)
+        self.sync_status = SyncStatus(
+            self, exchange, process, ipvs, is_late=lambda: young.is_late, held=direct_hold.held
+        )
+        self._state_sync = sync = ConntrackSync(self, process, young, self.sync_status)
+        self._hold_hooks = HoldHooks(self, self.nft_ruleset)
+        return (
             ipvs,
+            self._young_entries,
             *(IpvsRenewal(self, exchange, ipvs, protocol) for protocol in Protocol),
             sync,
             self.sync_status,
@@ -208,8 +219,6 @@ class Reconciler:
             MissedEnds(self, sync, ipvs),
             SplitClaims(self, sync),
             RemovedServers(self, exchange.role),
-            ReusedPorts(self, self.nft_ruleset),
-            Firewalls(self, self.nft_ruleset, self._track_connections),
         )
 
     @property
@@ -519,7 +528,7 @@ class Reconciler:
         """Send connections to the peer as a master, and receive them otherwise."""
         self._hold_hooks.follow_role(role)
         self._state_sync.follow_role(role)
-        self._ipvs_sync.follow_role()
+        self._young_entries.follow_role()
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
 
@@ -545,7 +554,7 @@ class Reconciler:
         # Stop the state sync first, or the peer would be notified of the end of connections that it
         # now serves.
         await self._state_sync.remove()
-        await self._ipvs_sync.send_before_stop()
+        await self._young_entries.send()
         if not self._needs_table(DirectorSpec()):
             return ()
 

@@ -5,7 +5,6 @@ import itertools
 import socket
 import struct
 import threading
-import time
 from collections import Counter
 from functools import partial
 
@@ -16,6 +15,7 @@ from lvskeeper.lab.netns import inside
 
 WEB, DNS = 443, 53
 REQUEST_PAUSE, QUERY_PAUSE, SCAN_PAUSE = 0.3, 0.5, 1.0
+RESET_DELAY = 0.1
 REQUEST_TIMEOUT = 5.0
 QUERY_TIMEOUT, QUERY_ATTEMPTS = 1.0, 2
 """A resolver repeats a query, because UDP may lose it."""
@@ -107,5 +107,5 @@ class Visitors:
         reset, unfinished = next(self._ports), next(self._ports)
         for port in (reset, unfinished):
             raw.sendto(_segment(DENIED, vip, port, 1000, SYN), (vip, 0))
-        time.sleep(0.1)
+        self._over.wait(RESET_DELAY)
         raw.sendto(_segment(DENIED, vip, reset, 1001, RST), (vip, 0))

@@ -13,6 +13,9 @@ from chaos.copies.clients import ENDS, POLITE, PORT, Internet
 from chaos.copies.rounds import BASE, VIPS
 from chaos.planned.visitors import DNS, WEB, Visitors
 from chaos.site import SERVERS, Site
+from support.waiting import wait_until
+
+from lvskeeper.lab.topology import VIP_NETWORKS
 
 IDLE = 15
 """Seconds: the silence that the operator chooses."""
@@ -21,7 +24,9 @@ TOLERANCE = 5
 FIN_REPEATS = 3.5
 """Seconds for which a server repeats its FIN to a client that has vanished."""
 DRAIN_LIMIT = 50
-STOP_TIME = 4
+COMMAND_TIMEOUT = 180
+QUERIES_OF_A_STOP = 70
+"""A server stays stopped until the DNS clients have made so many."""
 STOPPED = f"""table ip stopped {{ chain in {{ type filter hook input priority 0;
     tcp dport {{ {PORT}, {WEB} }} reject with tcp reset; udp dport {DNS} drop; }}; }}"""
 """The checks use another port, so that only the drain protects the clients."""
@@ -47,6 +52,8 @@ def work_on_a_pair(folder, seed):
     site = Site(folder)
     with site.running(configuration(), lambda _: Internet(site)):
         for director in site.directors:
+            # Without any route, it would refuse the last packets for a VIP that it has given up.
+            director.host.ip(*(f"route add {network} dev front" for network in VIP_NETWORKS))
             director.command("status", "--is-ready", "--limit", "3m")
         with contextlib.closing(Visitors(site, VIPS.values(), VIPS["DR"])) as visitors:
             yield Work(site, visitors, random.Random(seed))
@@ -102,7 +109,7 @@ class Work:
             self._violations.append("the drain returns while a client needs the server")
         if late > TOLERANCE:
             self._violations.append(f"the drain returns {late:.0f} s late")
-        self._use(sleepers)  # nobody has asked to cut them
+        self._use(sleepers)  # no order has cut them
         for found in sleepers:
             found.end(*POLITE)
         self._restart(number)
@@ -128,13 +135,16 @@ class Work:
     def _restart(self, number):
         host = self.site.hosts[number]
         host.run(["nft", STOPPED])
-        time.sleep(STOP_TIME)
+        counts = self._visitors.counts
+        enough = counts["queries"] + QUERIES_OF_A_STOP
+        wait_until(lambda: counts["queries"] >= enough, pause=0.2)
         host.run(["nft", "delete table ip stopped"])
 
     def _hand_over(self):
         """Open connections all the time, so that some are young and some in their handshake."""
         old, new = (self.site.director(master=role) for role in (True, False))
-        self._run(new, "status", "--is-ready", "--limit", "2m")
+        for director in (new, old):
+            self._run(director, "status", "--is-ready", "--limit", "2m")
         before = len(self._clients.connections)
         with ThreadPoolExecutor(1) as thread:
             handing = thread.submit(self._run, old, "handover")
@@ -169,7 +179,7 @@ class Work:
     def _run(self, director, *words):
         """Run a command of lvskeeper; return when it has ended."""
         command = [sys.executable, "-m", "lvskeeper", *words, f"--run-dir={director.run_dir}"]
-        done = director.host.run(command, check=False, timeout=180)
+        done = director.host.run(command, check=False, timeout=COMMAND_TIMEOUT)
         if done.returncode:
             last = "\n    ".join([*done.stdout.splitlines()[-12:], *done.stderr.splitlines()])
             self._violations.append(

@@ -66,10 +66,9 @@ class Site:
 
     def server_of_query(self):
         self._resolver.sendto(b"x", (VIP, 53))
-        for sock in select.select(self._servers, [], [], 1)[0]:
-            sock.recv(1)
-            return self._servers[sock]
-        return None
+        (sock,), _, _ = select.select(self._servers, [], [], LIMIT)
+        sock.recv(1)
+        return self._servers[sock]
 
     def table(self):
         return inside(self._hosts["one"].name, Path("/proc/thread-self/net/ip_vs").read_text)

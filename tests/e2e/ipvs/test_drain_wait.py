@@ -153,8 +153,9 @@ def test_idle_ends_the_wait_for_a_silent_client_and_cuts_none(site, method, requ
 
     with ThreadPoolExecutor(1) as thread:
         waiting = thread.submit(order, f"drain {address} --idle 6 --limit 60")
-        for _ in range(5):
-            time.sleep(2)
+        used = began = time.monotonic()
+        while used - began < 9:
+            time.sleep(1.5)
             used = time.monotonic()
             client.send(b"x")
             assert server.recv(1) == b"x"

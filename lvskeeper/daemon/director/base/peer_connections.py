@@ -64,12 +64,12 @@ def _tally(entries: Iterable[Tracked], silent: range) -> Mapping[tuple[int, Dest
         if is_check or (entry.protocol == Protocol.TCP and entry.timeout in silent):
             continue
         if entry.tcp_state in TCP_OPENING:
-            one = Open(handshakes=1)
+            single = Open(handshakes=1)
         else:
             silence = silence_of(entry.timeout, timeouts(entry.protocol, entry.tcp_state))
-            one = Open(1, silence, has_udp=entry.protocol == Protocol.UDP)
+            single = Open(1, silence, has_udp=entry.protocol == Protocol.UDP)
         key = entry.protocol, entry.service, entry.server.port
-        found[key] = found[key].plus(one)
+        found[key] = found[key].plus(single)
     return found
 
 

@@ -54,7 +54,7 @@ class _Listed(NamedTuple):
 
     of_clients: Open
     probes: int
-    """Those of this director, which never end."""
+    """The probes of this director, which never end."""
 
 
 @final
@@ -191,10 +191,10 @@ def _list(
         if entry.client.address in own:
             probes[entry.server.address] += 1
             continue
-        one = _as_open(state, entry, timeouts)
-        is_silent = reschedules and state == "FIN_WAIT" and one.silence >= FIN_SILENCE
+        single = _as_open(state, entry, timeouts)
+        is_silent = reschedules and state == "FIN_WAIT" and single.silence >= FIN_SILENCE
         kind = entry.protocol, entry.virtual, entry.server, is_silent
-        kinds[kind] = kinds[kind].plus(one)
+        kinds[kind] = kinds[kind].plus(single)
     found = {}
     for virtual, servers in draining:
         one_way = _one_way(virtual)

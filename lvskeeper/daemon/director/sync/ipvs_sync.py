@@ -35,8 +35,6 @@ LOCAL: Final = SyncDaemon(SyncState.BACKUP, "lo", sync_id=254)
 """Takes this director's own messages while no other backup daemon runs."""
 READ_TIME: Final = 0.5
 """Seconds for the kernel's thread to read the last of these messages."""
-YOUNG_PAUSES: Final = (0.0, 0.15, 0.5)
-"""Seconds before each listing after a move: the VIP may leave a moment after VRRP's report."""
 _BACKUP_ONLY: Final = "net/ipv4/vs/backup_only"
 _AT_RISK: Final = "connections from the peer may end after IPVS's timeout"
 
@@ -65,9 +63,6 @@ class IpvsSync(Component):
         self._may_carry_nat = False
         self._expired_at = -inf
         self._file = SyncFile(director.run_dir)
-        self._lost_at = -inf
-        self._has_lost = asyncio.Event()
-        self._young_sent: set[tuple[DestKey, DestKey]] = set()
 
     @property
     def has_daemons(self) -> bool:
@@ -109,28 +104,12 @@ class IpvsSync(Component):
         """Note that IPVS has dropped the connections of a server, which the peer may reach."""
         self._expired_at = time.monotonic()
 
-    def follow_role(self) -> None:
-        """Have the young connections sent if the peer has taken an instance."""
-        if self._role.lost_at != self._lost_at:
-            self._lost_at = self._role.lost_at
-            self._has_lost.set()
-
-    async def send_before_stop(self) -> None:
-        """Send the young connections: a sync daemon that stops drops its collected messages."""
-        await self._send_young()
-
-    async def _send_young_after_loss(self) -> None:
-        self._has_lost.clear()
-        self._young_sent = set()
-        for pause in YOUNG_PAUSES:
-            await asyncio.sleep(pause)
-            await self._send_young()
-
-    async def _send_young(self) -> None:
+    async def send_young(self, sent: set[tuple[DestKey, DestKey]]) -> None:
+        """Send what the peer may lack after a move; see :meth:`IpvsLink.send_young`."""
         director, link = self._director, self._link
         if link is not None and not director.client.traits.native_fullnat:
             await asyncio.to_thread(
-                link.send_young, director.spec, director.client.timeouts(), self._young_sent,
+                link.send_young, director.spec, director.client.timeouts(), sent,
                 carries_nat=self.carries_nat,
             )  # fmt: skip
 
@@ -195,7 +174,6 @@ class IpvsSync(Component):
         yield Job("sync daemons", self._restore_daemons, INTERVAL, when=self._director.is_steady)
         yield Job("beats of IPVS", self._exchange_beats, INTERVAL)
         yield Job("connections of IPVS", self._fill_peers, INTERVAL)
-        yield Job("young entries of IPVS", self._send_young_after_loss, wait=self._has_lost.wait)
 
     @override
     async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
