@@ -371,25 +371,37 @@ def wait(
     subjects = {(order.virtual_server, order.real_server) for order in given}
     shown: dict[tuple[str, str], tuple[int | None, int]] = {}
     lifted = False
-    while subjects:
+    while True:
         now = _get_with_retry(client, "/overrides", OverridesView)
         held = {(order.virtual_server, order.real_server): order for order in now.orders}
+        draining = []
         for subject in sorted(subjects):
             order = held.get(subject)
             if order is None or order.override.kind == "weight":
                 lifted = True
-            elif _has_clients(view := order.override, idle) and not (shared and view.is_elsewhere):
-                left = view.connections, _silence_step(view.silent_for)
-                if shown.get(subject) != left and view.connections is not None:
-                    if not quiet:
-                        print(describe(order), flush=True)
-                    shown[subject] = left
+            elif order.override.state == "draining" and not (
+                shared and order.override.is_elsewhere
+            ):
+                draining.append(order)
                 continue
             elif not quiet:
                 print(describe(order), flush=True)
             subjects.discard(subject)
-        if subjects:
-            _pause(until)
+        # A silent connection may wake up while others are still busy.
+        is_over = not any(_has_clients(order.override, idle) for order in draining)
+        for order in draining:
+            view, subject = order.override, (order.virtual_server, order.real_server)
+            left = view.connections, _silence_step(view.silent_for)
+            if (
+                not quiet
+                and view.connections is not None
+                and (is_over or shown.get(subject) != left)
+            ):
+                print(describe(order), flush=True)
+            shown[subject] = left
+        if is_over:
+            break
+        _pause(until)
     if lifted:
         print("lifted before it was drained", file=sys.stderr)
     return ExitStatus.REFUSED if lifted else ExitStatus.OK

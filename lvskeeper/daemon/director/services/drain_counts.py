@@ -140,10 +140,8 @@ class DrainCounts:
             unclosed = min(entries, max(listed.connections, established))
         is_complete = self._tracked is None or subject in self._tracked
         tracked = (self._tracked or {}).get(subject, Open())
-        silence, packets = (
-            min(listed.silence, tracked.silence),
-            None if listing else sums["packets"],
-        )
+        silence = min(listed.silence, tracked.silence)
+        packets = None if listing else sums["packets"]
         if self._tracked and is_complete and _is_tracked(virtual, server):
             # IPVS misses the end of a connection that has moved, and renewals hide its silence.
             unclosed, silence, packets = min(unclosed, tracked.connections), tracked.silence, None
