@@ -37,7 +37,9 @@ def quoted(random: Random, text: str, *, in_file: bool = False) -> str:
         quote = random.choice(("'", '"', "") if part else ("'", '"'))
         pieces += [quote, *(_character(random, char, quote, in_file=in_file) for char in part)]
         pieces.append(quote)
-    return _joined([piece for piece in pieces if piece])
+    word = _joined([piece for piece in pieces if piece])
+    # The reader of lines removes a last space, even an escaped one.
+    return f"{word}''" if in_file and word.endswith(" ") else word
 
 
 def _character(random: Random, char: str, quote: str, *, in_file: bool) -> str:
