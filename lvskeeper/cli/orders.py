@@ -27,7 +27,7 @@ from lvskeeper.observe.status.override_text import in_words, silence_in_words
 from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.views.snapshot import Snapshot
-from lvskeeper.units import MAX_REASON, format_count
+from lvskeeper.units import MAX_REASON, format_count, format_duration
 
 T = TypeVar("T")
 
@@ -229,8 +229,8 @@ def _give_up(obstacles: Sequence[str], hint: str) -> None:
 def _pause(until: float) -> None:
     if time.monotonic() >= until:
         hint = (
-            "The drain goes on: `lvskeeper status drains`. --idle does not wait for silent "
-            "connections, and --deadline cuts all."
+            "The drain goes on: `lvskeeper status overrides`. A short --idle ends the wait for "
+            "silent connections, and --deadline cuts all."
         )
         _give_up(["clients may still have open connections"], hint)
     time.sleep(POLL_INTERVAL)
@@ -349,9 +349,28 @@ def _has_clients(view: OverrideView, idle: float) -> bool:
     return view.state == "draining" and (view.silent_for is None or view.silent_for < idle)
 
 
+def _only_silent(idle: float) -> str:
+    return (
+        f"the remaining connections have been silent for {format_duration(idle)}; they stay open "
+        "until you stop the server"
+    )
+
+
 def _silence_step(silence: float | None) -> int:
     """Return a number that changes whenever the silence is worth another line."""
     return int((silence or 0) / FIRST_SHOWN_SILENCE).bit_length()
+
+
+def _show_progress(
+    draining: Sequence[OrderView], shown: dict[tuple[str, str], tuple[int, int]]
+) -> None:
+    for order in draining:
+        view, subject = order.override, (order.virtual_server, order.real_server)
+        if view.connections is not None:
+            left = view.connections, _silence_step(view.silent_for)
+            if shown.get(subject) != left:
+                print(describe(order), flush=True)
+            shown[subject] = left
 
 
 def wait(
@@ -369,7 +388,7 @@ def wait(
     *shared*, the director that has the virtual address decides.
     """
     subjects = {(order.virtual_server, order.real_server) for order in given}
-    shown: dict[tuple[str, str], tuple[int | None, int]] = {}
+    shown: dict[tuple[str, str], tuple[int, int]] = {}
     lifted = False
     while True:
         now = _get_with_retry(client, "/overrides", OverridesView)
@@ -389,17 +408,11 @@ def wait(
             subjects.discard(subject)
         # A silent connection may wake up while others are still busy.
         is_over = not any(_has_clients(order.override, idle) for order in draining)
-        for order in draining:
-            view, subject = order.override, (order.virtual_server, order.real_server)
-            left = view.connections, _silence_step(view.silent_for)
-            if (
-                not quiet
-                and view.connections is not None
-                and (is_over or shown.get(subject) != left)
-            ):
-                print(describe(order), flush=True)
-            shown[subject] = left
+        if not quiet:
+            _show_progress(draining, shown)
         if is_over:
+            if draining and not quiet:
+                print(_only_silent(idle))
             break
         _pause(until)
     if lifted:
@@ -451,6 +464,8 @@ def wait_for_nodes(
         if not unknown:
             until = time.monotonic() + RESTART_TIMEOUT
         if not draining and (not unknown or time.monotonic() > min(until, limit)):
+            if waited_for and not quiet and not _draining(drains, served):
+                print(_only_silent(idle))
             break
         _pause(limit)
     if unknown:

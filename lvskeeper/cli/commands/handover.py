@@ -11,6 +11,7 @@ from lvskeeper.cli.client import Client
 from lvskeeper.cli.orders import add_daemon, add_if_needed, add_reason, duration, reporting_failure
 from lvskeeper.cli.output import print_json
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.ipvs.proc import LISTING_TIMEOUT, open_connections
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.status.cut_connections import cut_connections
 from lvskeeper.observe.status.text_table import in_words
@@ -111,9 +112,12 @@ def _try_snapshot(client: Client) -> Snapshot | None:
 
 
 def _count_cut(before: Snapshot | None, now: HandoverProgressView) -> int:
+    """Count in IPVS's list, because its counters include the handshakes of a port scan."""
+    if before is None:
+        return 0
     ordered = {instance.name for instance in now.instances if instance.handover}
     is_sloppy = read_number("net/ipv4/vs/sloppy_tcp") == 1
-    return cut_connections(before, ordered, is_sloppy=is_sloppy) if before else 0
+    return cut_connections(before, ordered, open_connections(LISTING_TIMEOUT), is_sloppy=is_sloppy)
 
 
 def _orders(view: HandoverProgressView) -> list[str | None]:

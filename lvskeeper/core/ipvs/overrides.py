@@ -448,6 +448,8 @@ class Book:
             if moves or overdue or (self.is_idle(virtual, server) and not poll.left.closed):
                 cut = overdue and not poll.empty
                 effects.append(Drained(virtual, server, drains[0][1], poll.left, cut))
+                if moves:
+                    polls[server] = poll._replace(left=Left(0))
                 for subject, order in drains:
                     self._entries[subject] = replace(order, gone=(*order.gone, server))
         return effects

@@ -33,6 +33,8 @@ def in_words(override: OverrideView) -> str:
     if override.state == "draining" and override.connections is not None:
         text += f", {override.connections} open or closing connections left"
         text += silence_in_words(override.silent_for or 0)
+    elif override.state == "drained" and override.connections:
+        text += f", {override.connections} connections cut at the deadline"
     if override.deadline_in is not None:
         text += f", {format_age(override.deadline_in)} at most"
     if override.expires_in is not None:

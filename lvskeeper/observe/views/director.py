@@ -549,3 +549,5 @@ class IpvsProcessView(Struct, frozen=True):
     """Seconds by which checks start too late, because there are too many; otherwise 0."""
     sync_daemons: str = ""
     """IPVS's sync daemons that run: ``master``, ``backup``, ``both`` or ``none``."""
+    tcp_timeout: int = 0
+    """Seconds for which IPVS keeps a silent connection."""

@@ -93,6 +93,7 @@ def test_templates_hold_a_drain_up_only_where_they_lead_to_servers_of_weight_0()
 def test_flows_of_udp_are_not_waited_for_where_the_kernel_moves_them() -> None:
     it = book((Subject(VS, A), DRAIN))
     assert look(it, Left(7), Service(moves=True)) == [Drained(VS, A, DRAIN, Left(7), overdue=False)]
+    assert it.left(VS, A) == Left(0)
 
 
 def test_flows_of_udp_that_the_kernel_leaves_to_a_server_are_reported() -> None:

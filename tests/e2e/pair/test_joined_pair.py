@@ -124,6 +124,20 @@ def test_a_drain_waits_for_moved_connections_but_not_for_closed_ones(pair):
 
 
 @pytest.mark.long
+@pytest.mark.long
+def test_without_state_sync_a_handover_says_how_many_connections_it_ends(pair):
+    hosts, one, two = pair
+    for director in (one, two):
+        director.configure(TEXT)
+        director.start(master=director is one)
+    answers(hosts["client"], VIP, SERVERS)
+    assert two.command("status", "--is-ready", "--limit", "50s").returncode == 0
+    with idle_connections(hosts["client"]) as connections:
+        printed = one.command("handover").stdout
+        assert f"has ended {IDLE} open connections; the block `state_sync`" in printed
+        assert not connections.survivors().get("idle")
+
+
 def test_the_answer_follows_a_firewall_and_a_link_that_is_created_again(pair):
     hosts, one, two = pair
     one.start(master=True)

@@ -177,7 +177,8 @@ class IpvsSync(Component):
 
     @override
     async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
-        return replace(view, sync_daemons=self.running)
+        timeout = self._director.client.timeouts().tcp if self._director.is_open() else 0
+        return replace(view, sync_daemons=self.running, tcp_timeout=timeout)
 
     @override
     def problems(self) -> Iterator[ProblemView]:
