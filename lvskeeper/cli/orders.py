@@ -24,10 +24,11 @@ from lvskeeper.cli.waiting import (
 )
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.status.override_text import in_words, silence_in_words
+from lvskeeper.observe.status.text_table import format_age
 from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideView, VirtualView
 from lvskeeper.observe.views.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.views.snapshot import Snapshot
-from lvskeeper.units import MAX_REASON, format_count, format_duration
+from lvskeeper.units import MAX_REASON, format_count
 
 T = TypeVar("T")
 
@@ -351,7 +352,7 @@ def _has_clients(view: OverrideView, idle: float) -> bool:
 
 def _only_silent(idle: float) -> str:
     return (
-        f"the remaining connections have been silent for {format_duration(idle)}; they stay open "
+        f"the remaining connections have been silent for {format_age(idle)}; they stay open "
         "until you stop the server"
     )
 

@@ -163,6 +163,6 @@ def test_idle_ends_the_wait_for_a_silent_client_and_cuts_none(site, method, requ
     assert time.monotonic() - used >= 6
     printed = capsys.readouterr().out
     assert "1 open or closing connections left, silent for " in printed
-    assert "the remaining connections have been silent for 6 s" in printed
+    assert "the remaining connections have been silent for 6" in printed
     server.send(b"x")
     assert client.recv(1) == b"x"
