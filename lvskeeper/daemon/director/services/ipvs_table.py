@@ -316,9 +316,8 @@ class IpvsTable:
         """
         async with self._lock:
             keys = services_of_expiry(self._desired, idle, failed)
-            keys |= (
-                idle.keys() & self._unsynced & self._desired.keys()
-            )  # their servers may be there
+            # The kernel may still have a server that an unsynced service no longer wants.
+            keys |= idle.keys() & self._unsynced & self._desired.keys()
             rendered = {key: render_entry(idle[key], self.traits) for key in keys}
             steps = plan_expiry(await self.read(keys), rendered, failed)
             if not steps.deleting:
@@ -337,7 +336,8 @@ class IpvsTable:
                     await self._apply(after, set())
 
     def _adds_unwanted(self, step: Operation) -> bool:
-        wanted = self._desired[step.service].destinations
+        entry = self._desired.get(step.service)  # a reload may just have removed it
+        wanted = entry.destinations if entry else {}
         return isinstance(step, AddDest) and step.destination.key not in wanted
 
     async def _own_services(self) -> dict[ServiceKey, Service]:

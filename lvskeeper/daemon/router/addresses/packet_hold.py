@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 MIN_HOLD_INTERVAL: Final = 0.1
 """Minimum seconds between two holds, because all instances of a sync group take over together."""
 MAX_WAIT: Final = 0.05
-"""Seconds for which the addresses wait for the hold, which usually needs less than 1 ms."""
+"""Seconds for which the addresses wait for the hold; without it, early packets are reset."""
 
 
 @final
