@@ -20,7 +20,9 @@ PROGRAMS = ("patroni", "etcd", "redis-server", "prometheus")
 pytestmark = [
     pytest.mark.root,
     pytest.mark.long,
-    pytest.mark.skipif(not all(map(shutil.which, PROGRAMS)), reason="make ready-release"),
+    pytest.mark.skipif(
+        not all(map(shutil.which, PROGRAMS)), reason=f"needs {PROGRAMS}: make ready-release"
+    ),
 ]
 
 WEB = "global_defs {\nweb_listen 0.0.0.0 9650\nweb_allow 192.0.2.100\n}\n"

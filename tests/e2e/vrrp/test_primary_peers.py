@@ -15,7 +15,9 @@ from support.waiting import wait_until
 
 pytestmark = [
     pytest.mark.root,
-    pytest.mark.skipif(not all(map(shutil.which, ("keepalived", "curl"))), reason="no keepalived"),
+    pytest.mark.skipif(
+        not all(map(shutil.which, ("keepalived", "curl"))), reason="needs keepalived and curl"
+    ),
 ]
 
 CHECK = guide_block("vrrp_check leader")

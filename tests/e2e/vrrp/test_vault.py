@@ -17,7 +17,9 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.long,
     pytest.mark.first_namespaces,  # for the download
-    pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba brings Vault"),
+    pytest.mark.skipif(
+        shutil.which("micromamba") is None, reason="needs micromamba to download Vault"
+    ),
 ]
 
 PROBE = section(GUIDE, "Vault").split("```\n")[1]
