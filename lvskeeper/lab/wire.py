@@ -7,15 +7,12 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import ip_address
-from struct import Struct
 from typing import Final, Self, TypeAlias, final
 
-from lvskeeper.kernel.system.sockets import attach_filter
+from lvskeeper.kernel.system.sockets import SO_TIMESTAMPNS, attach_filter, read_time_stamp
 from lvskeeper.lab.netns import Namespace, inside
 
 ETH_P_ALL: Final = 3
-SO_TIMESTAMPNS: Final = 35
-TIMESPEC: Final = Struct("@qq")
 MAX_FRAME_SIZE: Final = 2048
 CLOCK_READINGS: Final = 3
 """Readings of the clocks. Two clocks cannot be read at the same moment: on a busy machine another
@@ -136,8 +133,7 @@ class Wire:
             if not select.select([self._socket], [], [], 0.1)[0]:
                 continue
             data, ancillary, _, _ = self._socket.recvmsg(MAX_FRAME_SIZE, 64)
-            seconds, nanoseconds = TIMESPEC.unpack(ancillary[0][2])
-            at = seconds + nanoseconds / 1e9 - _day_ahead()
+            at = read_time_stamp(ancillary[0][2]) - _day_ahead()
             if (seen := read_frame(data, at)) is not None:
                 with self._changed:
                     self._seen.append(seen)

@@ -1,8 +1,9 @@
 """Connects to snmpd's AgentX socket, which is named in net-snmp's way."""
 
 import socket
-import struct
 from typing import Final
+
+from lvskeeper.kernel.system.sockets import set_timeout
 
 PORT: Final = 705
 SOCKET_TIMEOUT: Final = 3
@@ -40,7 +41,7 @@ def read_endpoint(name: str) -> tuple[socket.SocketKind, str, str]:
 
 def _connect(made: socket.socket, address: str | tuple[object, ...]) -> socket.socket:
     # Not settimeout(), which adds a system call to each read and write of a walk
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", SOCKET_TIMEOUT, 0))
+    set_timeout(made, socket.SO_SNDTIMEO, SOCKET_TIMEOUT)
     try:
         made.connect(address)
     except OSError:

@@ -11,11 +11,10 @@ import errno
 import os
 import socket
 from collections.abc import Callable, Iterable, Iterator
-from struct import Struct
 from typing import Final, Protocol, TypeAlias, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.system.sockets import set_receive_buffer, set_send_buffer
+from lvskeeper.kernel.system.sockets import set_receive_buffer, set_send_buffer, set_timeout
 from lvskeeper.netlink import NLMSG_DONE, NLMSG_ERROR, error_of, last_message, messages
 
 TIMEOUT: Final = 5.0
@@ -32,8 +31,6 @@ NETLINK_CAP_ACK: Final = 10
 """Makes error messages omit a copy of the request."""
 NETLINK_GET_STRICT_CHK: Final = 12
 """Makes the kernel apply the filters in the header of a route dump (since Linux 4.20)."""
-
-_TIMEVAL: Final = Struct("@ll")
 
 Part: TypeAlias = tuple[bytes, int, int]
 """One received message: the datagram, start and end."""
@@ -86,11 +83,9 @@ class KernelSocket:
         self._socket = socket.socket(
             socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol
         )
-        whole = int(deadline)
-        limit = _TIMEVAL.pack(whole, int((deadline - whole) * 1e6))
         # The kernel's own timeouts save the poll() that a Python timeout adds to every call.
-        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, limit)
-        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, limit)
+        set_timeout(self._socket, socket.SO_RCVTIMEO, deadline)
+        set_timeout(self._socket, socket.SO_SNDTIMEO, deadline)
         set_send_buffer(self._socket, BUFFER)
         set_receive_buffer(self._socket, BUFFER)
         with contextlib.suppress(OSError):  # kernels before 4.3 lack it and return the request

@@ -1,4 +1,4 @@
-"""Socket calls that Python lacks: forced buffer sizes, classic BPF, and disconnecting."""
+"""Socket calls that Python lacks: buffer sizes, timeouts, time stamps, classic BPF, disconnects."""
 
 import socket
 from collections.abc import Callable, Iterable
@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 SO_ATTACH_FILTER: Final = 26
 SO_SNDBUFFORCE: Final = 32
 SO_RCVBUFFORCE: Final = 33
+SO_TIMESTAMPNS: Final = 35
 
 Instruction: TypeAlias = tuple[int, int, int, int]
 """Operation, jumps if true and if false, operand (``struct sock_filter``)."""
@@ -28,6 +29,9 @@ _UNSPECIFIED: Final = bytes(16)
 _INSTRUCTION: Final = Struct("@HBBI")
 _PROGRAM: Final = Struct("@HP")
 """``struct sock_fprog``"""
+_TIMES: Final = {8: Struct("=II"), 16: Struct("=QQ")}
+"""``struct timeval`` and ``struct timespec`` by their size. A 32-bit program has either size:
+that depends on the option, and on the ``time_t`` with which Python was built."""
 
 
 def set_receive_buffer(receiver: socket.socket, size: int) -> None:
@@ -38,6 +42,18 @@ def set_receive_buffer(receiver: socket.socket, size: int) -> None:
 def set_send_buffer(sender: socket.socket, size: int) -> None:
     """Give *sender* a buffer of *size* bytes; without CAP_NET_ADMIN as much as is allowed."""
     _set_buffer(sender, SO_SNDBUFFORCE, socket.SO_SNDBUF, size)
+
+
+def set_timeout(sock: socket.socket, option: int, seconds: float) -> None:
+    """Set the kernel's own timeout *option*: ``SO_RCVTIMEO`` or ``SO_SNDTIMEO``."""
+    layout = _TIMES[len(sock.getsockopt(socket.SOL_SOCKET, option, max(_TIMES)))]
+    sock.setsockopt(socket.SOL_SOCKET, option, layout.pack(*divmod(round(seconds * 1e6), 10**6)))
+
+
+def read_time_stamp(data: bytes) -> float:
+    """Return the time of day in a control message of :data:`SO_TIMESTAMPNS`."""
+    seconds, nanoseconds = _TIMES[len(data)].unpack(data)
+    return float(seconds + nanoseconds / 1e9)
 
 
 def attach_filter(receiver: socket.socket, program: Iterable[Instruction]) -> None:
