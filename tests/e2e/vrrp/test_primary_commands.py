@@ -144,6 +144,7 @@ def test_doctor_and_reload_accept_a_replica(pair):
     assert "checks" in faults()
 
 
+@pytest.mark.long  # only `make release` installs Ansible
 def test_the_upgrade_playbook_refuses_before_it_changes_anything(pair, tmp_path):
     site, *both = pair
     folder = tmp_path / "ansible"
