@@ -41,7 +41,7 @@ TIME_WAIT_TIMEOUT: Final = 120
 PROGRAM_TIMEOUT: Final = 10.0
 """Seconds. Time limit of a helper program."""
 
-_STA_UNSYNC: Final = 0x40
+_TIME_ERROR: Final = 5
 """``linux/timex.h``"""
 
 _LATE: Final = "with SYN cookies, a client whose first SYN is lost may connect a second late"
@@ -351,13 +351,8 @@ def clock(sources: Path = CLOCK) -> Iterator[Finding]:
 
 def _unsynchronized() -> bool:
     """Return whether adjtimex(2) reports an unsynchronized clock; False if it fails."""
-    # struct timex: modes, then offset, freq, maxerror, esterror as longs, then status
-    size = ctypes.sizeof(ctypes.c_long)
-    space = ctypes.create_string_buffer(512)
-    if ctypes.CDLL(None).adjtimex(space) < 0:
-        return False
-    status = ctypes.c_int.from_buffer(space, 5 * size).value
-    return bool(status & _STA_UNSYNC)
+    state: int = ctypes.CDLL(None).adjtimex(ctypes.create_string_buffer(512))
+    return state == _TIME_ERROR
 
 
 def _refused(*, owned: bool = False) -> dict[str, str]:
@@ -431,6 +426,6 @@ def _kernel_package() -> str:
     with contextlib.suppress(OSError):
         if platform.freedesktop_os_release()["ID"] == "debian":
             machine = platform.machine()
-            name = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
-            return f": apt-get install linux-image-{name}"
+            names = {"x86_64": "amd64", "aarch64": "arm64", "armv8l": "arm64", "armv7l": "armmp"}
+            return f": apt-get install linux-image-{names.get(machine, machine)}"
     return ""
