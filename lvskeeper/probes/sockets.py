@@ -66,7 +66,8 @@ def _prepare(sock: socket.SocketType, source: Source, family: int, kind: socket.
     if source.interface:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, source.interface.encode())
     if source.mark:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, source.mark)
+        # As a number, Python would accept only 31 bits.
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, struct.pack("=I", source.mark))
     if source.address is None and not source.port and not source.own_port:
         return
     if source.port:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import socket
+import struct
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -86,10 +87,11 @@ async def test_what_cannot_be_had_is_not_the_servers_fault(source: Source, detai
 
 
 @pytest.mark.root
-async def test_device_and_mark_are_on_the_socket() -> None:
-    sock = open_socket(LOOPBACK, Source(interface="lo", mark=7), socket.SOCK_STREAM)
+@pytest.mark.parametrize("mark", [7, 2**32 - 2])
+async def test_device_and_mark_are_on_the_socket(mark: int) -> None:
+    sock = open_socket(LOOPBACK, Source(interface="lo", mark=mark), socket.SOCK_STREAM)
     with contextlib.closing(sock):
-        assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_MARK) == 7
+        assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_MARK, 4) == struct.pack("=I", mark)
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_BINDTODEVICE, 16) == b"lo\0"
         assert sock.getblocking() is False
 
