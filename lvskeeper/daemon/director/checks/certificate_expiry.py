@@ -3,6 +3,7 @@
 import time
 from collections import deque
 from collections.abc import Iterator, Mapping
+from datetime import UTC, datetime, timedelta
 from math import inf
 from typing import Final, TypeAlias, final
 
@@ -77,4 +78,5 @@ class CertificateExpiry:
 
 
 def _when(expires: float) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(expires))
+    # Not gmtime(), which ends in 2038 where time_t has 32 bits.
+    return f"{datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=expires):%Y-%m-%dT%H:%M:%SZ}"

@@ -49,6 +49,15 @@ def test_each_expiring_certificate_is_reported_once_a_day(
     assert len(events) == 6
 
 
+def test_a_certificate_may_expire_after_2038(monkeypatch: pytest.MonkeyPatch) -> None:
+    events: list[Event] = []
+    ((_, checker),) = Pool([Server(KEY, 1, (SPEC,))], QuorumSpec(), 0.0).checkers
+    monkeypatch.setattr(time, "time", lambda: 2**31 - DAY)
+    CertificateExpiry(events.append).note("web", KEY, checker, 2.0**31)
+    assert isinstance(events[0], CertificateExpires)
+    assert events[0].expires == "2038-01-19T03:14:08Z"
+
+
 def test_two_certificates_that_a_server_shows_in_turn_are_each_reported_once_a_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
