@@ -20,7 +20,7 @@ HEAD_SIZE: Final = 256
 OTHER_FORMATS: Final = Path("/proc/sys/fs/binfmt_misc")
 
 _PT_INTERP: Final = 3
-_MACHINES: Final = {"x86_64": {3, 62}, "aarch64": {40, 183}}
+_MACHINES: Final = {"x86_64": {3, 62}, "aarch64": {40, 183}, "armv8l": {40, 183}, "armv7l": {40}}
 """The values of ``e_machine`` that a processor can run (``elf.h``)."""
 
 MayUse: TypeAlias = Callable[[str, int], bool]
