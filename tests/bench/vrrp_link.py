@@ -12,13 +12,13 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
-from struct import Struct
 from typing import TYPE_CHECKING, Final, final
 
 from bench.whole_daemon import tree
 from support.keepalived.program import pid_files
 from support.networks.fullnat_net import namespace
 
+from lvskeeper.kernel.system.sockets import SO_TIMESTAMPNS, read_time_stamp
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
@@ -36,10 +36,8 @@ PYTHON: Final = (sys.executable,)
 
 _ETH_P_ALL: Final = 3
 _SOL_PACKET: Final = 263
-_SO_TIMESTAMPNS: Final = 35
 _SO_RCVBUFFORCE: Final = 33
 _PACKET_IGNORE_OUTGOING: Final = 23
-_TIMESPEC: Final = Struct("@qq")
 
 
 @final
@@ -96,7 +94,7 @@ class Capture:
             kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
             self._socket = socket.socket(socket.AF_PACKET, kind, 0)
             self._socket.setsockopt(_SOL_PACKET, _PACKET_IGNORE_OUTGOING, 1)
-            self._socket.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
+            self._socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
             self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, 1 << 24)
             self._socket.bind((port, _ETH_P_ALL))
         self._thread = threading.Thread(target=self._listen)
@@ -119,8 +117,7 @@ class Capture:
             vrid, priority = body[17], -1
         else:
             return
-        seconds, nanoseconds = _TIMESPEC.unpack(ancillary[0][2])
-        self.frames.append(Frame(seconds + nanoseconds / 1e9, vrid, priority))
+        self.frames.append(Frame(read_time_stamp(ancillary[0][2]), vrid, priority))
 
     def adverts(self, since: float = 0.0) -> list[Frame]:
         """Return the adverts that came after *since*."""

@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from struct import Struct
 from typing import Any, Final, final
 
 from support import waiting
@@ -24,6 +23,7 @@ from support.waiting import LIMIT
 
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
 from lvskeeper.core.vrrp.wire.validate import Received, received_ipv4, received_ipv6
+from lvskeeper.kernel.system.sockets import SO_TIMESTAMPNS, read_time_stamp
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address
@@ -43,13 +43,11 @@ global_defs {
 """For both routers: other work of the machine does not delay them, if the kernel grants it."""
 
 _ETH_P_ALL: Final = 3
-_SO_TIMESTAMPNS: Final = 35
 _SO_RCVBUFFORCE: Final = 33
 _ROOM: Final = 1 << 24
 """Bytes that may wait for our reader, which is not as prompt as both routers."""
 _QUIET: Final = 0.02
 """Seconds without a frame after which no frame is on its way."""
-_TIMESPEC: Final = Struct("@qq")
 _DEAF: Final = (
     "table inet deaf { chain input { type filter hook input priority 0; "
     "meta l4proto { 51, 112 } drop; }; }"
@@ -104,7 +102,7 @@ class Wire:
         with namespace(host.name):
             kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
             self._socket = socket.socket(socket.AF_PACKET, kind, socket.htons(_ETH_P_ALL))
-        self._socket.setsockopt(socket.SOL_SOCKET, _SO_TIMESTAMPNS, 1)
+        self._socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMPNS, 1)
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _ROOM)
         self._thread = threading.Thread(target=self._listen)
         self._thread.start()
@@ -120,8 +118,7 @@ class Wire:
         if sender[0] not in {OWN, THEIRS} or sender[2] == socket.PACKET_OUTGOING:
             return
         if what := _read(data):
-            seconds, nanoseconds = _TIMESPEC.unpack(ancillary[0][2])
-            self.frames.append(Frame(seconds + nanoseconds / 1e9, sender[0], what, data))
+            self.frames.append(Frame(read_time_stamp(ancillary[0][2]), sender[0], what, data))
 
     def settled(self) -> list[Frame]:
         """Return all frames so far, when there was a pause for longer than any is on its way."""
