@@ -23,6 +23,7 @@ MARK: Final = "--end-of-the-command--"
 _VARYING: Final = (
     (r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+", "TIME"),
     (r"\b\d+(?:\.\d+)? (?:ms|s|min|h|d)\b(?: \d+ (?:s|min|h)\b)?", "AGE"),
+    (r"(; by \S+) AGE ago", r"\1"),  # an order that is younger than a second has no age
     (r"\bpid \d+", "PID"),
     (r"\blvskeeper \d+\.\d+\.[\w.+]+(?: on [^ ,]+)?", "VERSION"),
     (r"^On \S+:$", "HOST"),
