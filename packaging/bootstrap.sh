@@ -26,7 +26,8 @@ needs_vm() {
 }
 
 wanted_packages() {
-    local purposes="python build"
+    local purposes
+    purposes="python build build-$(dpkg --print-architecture)"
     case $purpose in
         demo) purposes+=" all" ;;
         quick | test) purposes+=" all test" ;;
