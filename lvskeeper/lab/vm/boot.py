@@ -11,6 +11,7 @@ from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.lab.vm.kernels import FETCHED, RELEASE
+from lvskeeper.lab.vm.processors import processor_of
 
 XZ: Final = b"\xfd7zXZ\0"
 SETUP_SECTS: Final = 0x1F1
@@ -55,20 +56,36 @@ def module_files(folder: Path, names: Iterable[str]) -> list[Path]:
 
 def find_busybox() -> Path:
     """Return the fetched busybox, or else an installed one if that is static."""
-    folders = (FETCHED / RELEASE / "usr/bin", FETCHED / RELEASE / "bin", *os.get_exec_path())
-    program = shutil.which("busybox", path=os.pathsep.join(map(str, folders)))
-    if program and LOADER not in Path(program).read_bytes()[:HEADER_BYTES]:
-        return Path(program)
-    raise OperatorError(
-        "a VM needs a static busybox, and there is none",
-        status=ExitStatus.UNSUPPORTED,
-        hint="Run `packaging/kernel.sh release`, or install it with your package manager.",
+    return _static_busybox(
+        [*_program_folders(FETCHED / RELEASE), *os.get_exec_path()],
+        "Run `packaging/kernel.sh release`, or install it with your package manager.",
     )
 
 
-def initramfs(init: str, modules: Iterable[Path]) -> bytes:
-    """Return an initramfs with /busybox, the script *init*, and *modules* as /*.ko in order."""
-    files = {"init": init.encode(), "busybox": find_busybox().read_bytes()}
+def busybox_for(image: Path) -> Path:
+    """Return a busybox that the kernel *image* can run."""
+    if not processor_of(image).is_foreign:
+        return find_busybox()
+    root = image.parent.parent
+    return _static_busybox(_program_folders(root), f"Unpack that of its processor in {root}.")
+
+
+def _program_folders(root: Path) -> list[str]:
+    return [f"{root}/usr/bin", f"{root}/bin"]
+
+
+def _static_busybox(folders: Iterable[str], hint: str) -> Path:
+    program = shutil.which("busybox", path=os.pathsep.join(folders))
+    if program and LOADER not in Path(program).read_bytes()[:HEADER_BYTES]:
+        return Path(program)
+    raise OperatorError(
+        "a VM needs a static busybox, and there is none", status=ExitStatus.UNSUPPORTED, hint=hint
+    )
+
+
+def initramfs(init: str, modules: Iterable[Path], busybox: Path) -> bytes:
+    """Return an initramfs with *busybox*, the script *init*, and *modules* as /*.ko in order."""
+    files = {"init": init.encode(), "busybox": busybox.read_bytes()}
     for number, module in enumerate(modules):
         files[f"{number:02}.ko"] = _unpack_module(module)
     return b"".join(_cpio(files))

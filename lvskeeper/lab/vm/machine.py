@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import platform
 import shlex
 import sys
 from dataclasses import dataclass
@@ -12,13 +11,12 @@ from typing import Final, final
 
 from lvskeeper.lab.vm import boot, guest
 from lvskeeper.lab.vm.kernels import modules_folder
+from lvskeeper.lab.vm.processors import Processor, processor_of
 
 CACHE: Final = Path(__file__).resolve().parents[3] / ".cache" / "lab"
 """Folder for unpacked kernels, and for the console log of the last VM that failed."""
 KERNEL_OPTIONS: Final = "quiet panic=-1 mitigations=off"
 """Switches off protections against CPU attacks: the VM needs none, and they cost seconds."""
-EMULATED_CPU: Final = "max,-erms,-fsrm,-la57,-smap,-smep,-pku,-pks"
-"""Without the features that are slow in emulation, such as copying memory byte by byte."""
 EMULATED_OPTIONS: Final = (
     "init_on_alloc=0 norandmaps tsc=reliable no_timer_check nowatchdog cryptomgr.notests audit=0"
     " initcall_blacklist=ftrace_check_for_weak_functions"
@@ -35,16 +33,20 @@ ROOT_TAG: Final = "lvskeeper.root"
 MIB: Final = 1 << 20
 
 DRIVERS: Final = ("virtio_pci", "virtio_console", "overlay")
-SHARED_DRIVERS: Final = ("9pnet_virtio", "9p")
-IMAGE_DRIVERS: Final = ("virtio_pmem", "nd_pmem", "crc32c_generic", "ext4")
 # The cache is safe, because the host's files do not change in a relevant way during a run
 MOUNT_SHARED: Final = (
     "mount -t 9p -o ro,trans=virtio,version=9p2000.L,access=any,msize=512000,cache=loose"
     f" {ROOT_TAG} /layers/lower"
 )
-MOUNT_IMAGE: Final = (
+MOUNT_MAPPED: Final = (
     "until [ -e /dev/pmem0 ]; do sleep 0.05; done; mount -t ext4 -o ro /dev/pmem0 /layers/lower"
 )
+MOUNT_COPY: Final = """\
+until [ -e /dev/vda ]; do sleep 0.05; done
+mkdir /copy
+mount -t tmpfs -o size=100% copy /copy
+/busybox dd if=/dev/vda of=/copy/root bs=4M iflag=direct 2>/dev/null
+mount -t ext4 -o ro,loop /copy/root /layers/lower"""
 INIT: Final = """\
 #!/busybox sh
 set -e
@@ -111,73 +113,93 @@ class Machine:
         return self.icount or self.root_image is not None
 
 
+@final
+@dataclass(frozen=True, slots=True)
+class _Root:
+    """How the guest gets its files."""
+
+    options: tuple[str, ...]
+    """For qemu, with the size of the memory."""
+    drivers: tuple[str, ...]
+    mount: str
+    python: str
+
+
 def qemu_command(machine: Machine, image: Path, accelerator: Accelerator, port: Path) -> list[str]:
     """Return the command that boots *image*; the files that it needs are written beside *port*."""
-    x86 = platform.machine() == "x86_64"
-    options = f"console={'ttyS0' if x86 else 'ttyAMA0'} {KERNEL_OPTIONS}"
+    processor = processor_of(image)
+    root = _root(machine, processor)
+    options = f"console={processor.console} {KERNEL_OPTIONS}"
     words = [
-        f"qemu-system-{platform.machine()}", "-nodefaults", "-display", "none", "-no-reboot",
-        "-machine", "q35,sata=off,smbus=off" if x86 else "virt,gic-version=max",
+        processor.qemu, "-nodefaults", "-display", "none", "-no-reboot",
+        "-machine", processor.board,
         "-serial", "stdio", "-smp", str(1 if machine.counts_instructions else machine.cpus),
         "-chardev", f"socket,id=lab,path={_escaped(port)}",
         # With the default of 31 ports, qemu polls over 400 descriptors at each turn of its loop
         "-device", "virtio-serial-pci,max_ports=2",
         "-device", f"virtserialport,chardev=lab,name={guest.PORT}",
-        *_files(machine),
+        *root.options,
     ]  # fmt: skip
     if accelerator is Accelerator.KVM:
         words += ["-accel", "kvm", "-cpu", "host"]
     elif machine.icount:
-        # Benchmarks count the instructions that an ordinary machine runs
-        words += ["-accel", "tcg", "-cpu", "qemu64" if x86 else "max"]
+        words += ["-accel", "tcg", "-cpu", processor.ordinary_model]
     else:
-        words += ["-accel", "tcg", "-cpu", EMULATED_CPU if x86 else "max"]
+        words += ["-accel", "tcg", "-cpu", processor.fast_model]
         options += f" {EMULATED_OPTIONS}"
     if machine.root_image is not None:
         options += f" {IMAGE_OPTIONS}"
     if machine.counts_instructions:
         words += ["-icount", f"shift={0 if machine.icount else 1},sleep=off"]
     initramfs = port.with_name("initramfs")
-    initramfs.write_bytes(_initramfs(machine, image))
+    initramfs.write_bytes(_initramfs(root, image))
     return [*words, "-kernel", str(_unpacked(image)), "-initrd", str(initramfs), "-append", options]
 
 
-def _files(machine: Machine) -> list[str]:
-    """Return the options for the guest's memory and its root file system."""
+def _root(machine: Machine, processor: Processor) -> _Root:
     if machine.root_image is None:
-        return [
+        share = (
             "-m", f"{machine.memory_mib}M",
             "-fsdev", "local,id=root,path=/,security_model=none,readonly=on,multidevs=remap",
             "-device", f"virtio-9p-pci,fsdev=root,mount_tag={ROOT_TAG}",
-        ]  # fmt: skip
-    # Map the image as guest memory. With a disk, the guest would wait for I/O, and its clock would
-    # jump meanwhile.
+        )  # fmt: skip
+        return _Root(share, ("9pnet_virtio", "9p"), MOUNT_SHARED, os.path.realpath(sys.executable))
+    # The image must be in the guest's memory. With a disk, the guest would wait for I/O, and its
+    # clock would jump meanwhile.
     size, path = machine.root_image.stat().st_size // MIB, _escaped(machine.root_image)
-    return [
-        "-m", f"{machine.memory_mib}M,maxmem={machine.memory_mib + size}M",
-        "-object", f"memory-backend-file,id=root,mem-path={path},size={size}M,share=off",
-        "-device", "virtio-pmem-pci,memdev=root",
-    ]  # fmt: skip
+    ext4 = ("crc32c_generic", "ext4")
+    if processor.can_map_image:
+        memory = (
+            "-m", f"{machine.memory_mib}M,maxmem={machine.memory_mib + size}M",
+            "-object", f"memory-backend-file,id=root,mem-path={path},size={size}M,share=off",
+            "-device", "virtio-pmem-pci,memdev=root",
+        )  # fmt: skip
+        return _Root(memory, ("virtio_pmem", "nd_pmem", *ext4), MOUNT_MAPPED, "python3")
+    disk = (
+        "-m", f"{machine.memory_mib + size}M",
+        "-drive", f"file={path},format=raw,if=virtio,readonly=on",
+    )  # fmt: skip
+    return _Root(disk, ("virtio_blk", "loop", *ext4), MOUNT_COPY, "python3")
 
 
 def _escaped(path: Path) -> str:
     return str(path).replace(",", ",,")
 
 
-def _initramfs(machine: Machine, image: Path) -> bytes:
-    shared, modules = machine.root_image is None, modules_folder(image)
-    agent = shlex.join([os.path.realpath(sys.executable), "-I", "-S", guest.__file__])
+def _initramfs(root: _Root, image: Path) -> bytes:
+    modules = modules_folder(image)
+    agent = shlex.join([root.python, "-I", "-S", guest.__file__])
     quoted_path = shlex.quote(f"/new/lib/modules/{modules.name}")
     source = shlex.quote(f"/layers/lower{modules}")
     mount_modules = f"mkdir -p {quoted_path}; mount --bind {source} {quoted_path}"
     init = INIT.format(
-        mount_root=MOUNT_SHARED if shared else MOUNT_IMAGE,
+        mount_root=root.mount,
         # A kernel that is not installed has its modules elsewhere
         mount_modules=mount_modules if modules.is_dir() else "",
         agent=shlex.quote(f"{agent}; exit"),
     )
-    drivers = (*DRIVERS, *(SHARED_DRIVERS if shared else IMAGE_DRIVERS))
-    return boot.initramfs(init, boot.module_files(modules, drivers))
+    drivers = boot.module_files(modules, (*DRIVERS, *root.drivers))
+    return boot.initramfs(init, drivers, boot.busybox_for(image))
 
 
 def _unpacked(image: Path) -> Path:

@@ -20,7 +20,7 @@ from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.lab.signals import signals_unwind
-from lvskeeper.lab.vm.boot import find_busybox
+from lvskeeper.lab.vm.boot import busybox_for
 from lvskeeper.lab.vm.kernels import (
     find_kernel_image,
     inside_vm,
@@ -29,6 +29,7 @@ from lvskeeper.lab.vm.kernels import (
     lab_kernel,
 )
 from lvskeeper.lab.vm.machine import Accelerator, Machine
+from lvskeeper.lab.vm.processors import processor_of
 from lvskeeper.lab.vm.qemu import CONSOLE_LOG, TIMED_OUT, WORK_PREFIX, BootError, Vm
 
 ACCELERATOR_VARIABLE: Final = "LVSKEEPER_ACCELERATOR"
@@ -92,10 +93,11 @@ def where_ipvs_is() -> str:
 
 def _prepare() -> Path:
     """Return the path of the kernel image; raise :class:`OperatorError` if a VM lacks something."""
-    family = "x86" if platform.machine() == "x86_64" else "arm"
-    _need(f"qemu-system-{platform.machine()}", f"qemu-system-{family}")
-    find_busybox()
-    return find_kernel_image()
+    image = find_kernel_image()
+    processor = processor_of(image)
+    _need(processor.qemu, processor.qemu_package)
+    busybox_for(image)
+    return image
 
 
 def _accelerators(machine: Machine) -> list[Accelerator]:
@@ -130,6 +132,12 @@ def _run_in_vm(argv: list[str], machine: Machine) -> int:
             hint="`PYTHONPATH=tests python -m root_image FILE` makes one.",
         )
     image, accelerators, started = _prepare(), _accelerators(machine), time.monotonic()
+    if machine.root_image is None and processor_of(image).is_foreign:
+        raise OperatorError(
+            f"{image} is for another processor, so it cannot run this machine's programs",
+            status=ExitStatus.CONFIG,
+            hint="Add --root-image, with a system for that processor.",
+        )
     _say(f"booting kernel {kernel_release(image)} (about 15 s)")
     _sweep()
     _compile()

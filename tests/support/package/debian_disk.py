@@ -14,7 +14,7 @@ from support.package.clean_debian import clone_into
 from support.package.debian_box import Machine
 from support.package.debian_builds import CACHE
 
-from lvskeeper.lab.vm.boot import initramfs, module_files, unpack_kernel
+from lvskeeper.lab.vm.boot import find_busybox, initramfs, module_files, unpack_kernel
 
 KEPT_DISKS: Final = 4
 """Of each release. Every build of the package has a disk of its own."""
@@ -124,7 +124,7 @@ def _install(machine: Machine, package: Path, script: str, files: Path | None) -
 def _write_initramfs(kernel: Path) -> None:
     (modules,) = (kernel / "modules").iterdir()
     draft = kernel / "initramfs.new"  # another job may be booting from the old file
-    draft.write_bytes(initramfs(INIT, module_files(modules, MODULES)))
+    draft.write_bytes(initramfs(INIT, module_files(modules, MODULES), find_busybox()))
     draft.replace(kernel / "initramfs")
 
 

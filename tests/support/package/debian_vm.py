@@ -22,7 +22,8 @@ from support.package.debian_disk import Disk
 from support.waiting import wait_until
 
 from lvskeeper.lab.netns import Namespace, delete, laboratory_prefix, run_ip, set_sysctls
-from lvskeeper.lab.vm.machine import EMULATED_CPU, EMULATED_OPTIONS, KERNEL_OPTIONS
+from lvskeeper.lab.vm.machine import EMULATED_OPTIONS, KERNEL_OPTIONS
+from lvskeeper.lab.vm.processors import X86_64
 
 BRIDGES: Final = ("front", "back")
 """The networks of eth0 and eth1."""
@@ -158,7 +159,7 @@ class DebianVm:
         changes = "cache=unsafe" if self._writable else "snapshot=on"
         # Always emulation: on some hosts /dev/kvm exists, and a machine that uses it hangs
         words = [
-            "qemu-system-x86_64", "-accel", "tcg", "-cpu", EMULATED_CPU, "-m", "1536",
+            X86_64.qemu, "-accel", "tcg", "-cpu", X86_64.fast_model, "-m", "1536",
             "-nodefaults", "-display", "none", "-serial", "stdio", "-append", OPTIONS,
             "-kernel", str(self._disk.kernel), "-initrd", str(self._disk.initramfs),
             "-drive", f"file={self._disk.image},format=raw,if=virtio,{changes}",
