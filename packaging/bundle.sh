@@ -35,9 +35,11 @@ mkdir -p "$tree/bin" "$tree/lib" dist
 cp "$base/bin/python3.11" "$tree/bin/"
 install -D -m 644 "$base/ssl/cacert.pem" "$tree/ssl/cert.pem" # without the system's own authorities
 cp -a "$base/x86_64-conda-linux-gnu/sysroot/lib64" "$tree/"
+# readline is under the GPL, and nothing imports it. Without its module, its library is not copied.
 tar c -C "$base" --exclude=__pycache__ --exclude=site-packages --exclude='config-*' --exclude=test \
     --exclude=tests --exclude=tkinter --exclude='_tkinter*' --exclude=idlelib --exclude=lib2to3 \
-    --exclude=ensurepip --exclude=turtledemo --exclude=pydoc_data $standard | tar x -C "$tree"
+    --exclude=ensurepip --exclude=turtledemo --exclude=pydoc_data --exclude='readline.*' \
+    $standard | tar x -C "$tree"
 
 $pip -m pip wheel --quiet --no-deps --wheel-dir "$cache/wheel" .
 wheel=$(echo "$cache"/wheel/lvskeeper-*.whl)

@@ -83,6 +83,7 @@ def test_it_serves_under_its_units_and_apache_sees_the_client(release, tmp_path)
         taken = {file.name for file in (ROOT / "packaging/monitoring").iterdir()}
         assert {*shared} >= {*taken, "prometheus.md", "deploy.yml"}
         vm = network.vm
+        assert vm.run("find /opt/lvskeeper -name 'readline.*' -o -name 'libreadline*'") == ""
         assert vm.call("compgen -c python; ldconfig -p | grep libbpf")[1] == ""
         vm.run(SETUP)
         vm.write({"/etc/lvskeeper/lvskeeper.conf": CONFIGURATION})
