@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from support.pair.cluster_nodes import certificate, make_files, spec_of
+from support.pair.cluster_nodes import EXPIRED, certificate, make_files, spec_of
 from support.traffic.http_servers import free_port
 
 from lvskeeper.doctor.cluster import nodes
@@ -18,7 +18,7 @@ def test_the_files_of_a_node_and_the_way_to_the_others(tmp_path: Path) -> None:
     assert soon.text.endswith("one.pem expires in 2 days")
     assert away.text.startswith("two at 127.0.0.2 port ")
     assert away.text.endswith(": Connection refused")
-    certificate(tmp_path, "one", expired=True)
+    certificate(tmp_path, "one", EXPIRED)
     expired, _ = nodes(needs)
     assert expired.verdict is Grade.PROBLEM
     assert "one.pem expired on 2021-01-01" in expired.text

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import ssl
+from functools import partial
 from typing import Final, final
 from urllib.parse import quote
 
@@ -23,6 +24,8 @@ LATE_REQUEST_TIMEOUT: Final = 10.0
 connection. With full conntrack tables, each of the two nodes drops one SYN."""
 MAX_ANSWER: Final = 16 * 1024 * 1024
 """Bytes. Size limit of an answer; 100,000 real servers need a quarter of it."""
+_NOT_YET_VALID: Final = 9
+"""``X509_V_ERR_CERT_NOT_YET_VALID`` of OpenSSL."""
 
 
 @final
@@ -90,12 +93,24 @@ class NodeClient:
             if not self._credentials.is_read:
                 raise
             credentials = self._credentials.current  # a renewal may be half done
+        request = partial(self._request, node, method, path, credentials.token)
+        try:
+            return await request(credentials.client)
+        except aiohttp.ClientConnectorCertificateError as error:
+            if getattr(error.certificate_error, "verify_code", None) != _NOT_YET_VALID:
+                raise
+        # A machine without a clock boots in the past, and needs its peer before NTP answers.
+        return await request(credentials.early_client)
+
+    async def _request(
+        self, node: NodeSpec, method: str, path: str, token: bytes, tls: ssl.SSLContext
+    ) -> bytes:
         host = f"[{node.address}]" if ":" in node.address else node.address
         async with self._session.request(
             method,
             f"https://{host}:{self._spec.port}{path}",
-            headers={"Authorization": f"Bearer {credentials.token.decode()}"},
-            ssl=credentials.client,
+            headers={"Authorization": f"Bearer {token.decode()}"},
+            ssl=tls,
             server_hostname=node.name,
             allow_redirects=False,
         ) as answer:

@@ -5,7 +5,7 @@ import ssl
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -15,6 +15,9 @@ from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.kernel.system.renewed_files import RenewedFiles
 from lvskeeper.probes.tls import describe_tls_error
 
+_NO_CHECK_TIME: Final = 0x200000
+"""``X509_V_FLAG_NO_CHECK_TIME`` of OpenSSL, for which Python has no name."""
+
 
 @final
 class Credentials(Struct, frozen=True):
@@ -23,6 +26,8 @@ class Credentials(Struct, frozen=True):
     token: bytes
     server: ssl.SSLContext
     client: ssl.SSLContext
+    early_client: ssl.SSLContext
+    """Verifies all but the dates; for a clock that is behind the start of a certificate."""
     expires: float | None
     """When its certificate expires, in seconds since 1970."""
 
@@ -40,13 +45,15 @@ def read_credentials(spec: ClusterSpec) -> Credentials:
     """Read all files; raise :class:`OperatorError` if one cannot be used."""
     token = read_token(spec.token_file)
     server = server_context(spec.certificate, spec.key or spec.certificate)
-    client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client, early_client = (ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT) for _ in range(2))
+    early_client.verify_flags |= _NO_CHECK_TIME
     with _reading(spec.certificate):
         certificate = Path(spec.certificate).read_text(encoding="ascii")
         first = ssl.PEM_cert_to_DER_cert(_first_certificate(certificate))
     with _reading(spec.ca):
         client.load_verify_locations(spec.ca)
-    return Credentials(token, server, client, not_after(first))
+        early_client.load_verify_locations(spec.ca)
+    return Credentials(token, server, client, early_client, not_after(first))
 
 
 def server_context(certificate: str, key: str) -> ssl.SSLContext:

@@ -13,7 +13,16 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.pair.cluster_nodes import TOKEN, Supervisor, certificate, make_files, spec_of, together
+from support.pair.cluster_nodes import (
+    EXPIRED,
+    FUTURE,
+    TOKEN,
+    Supervisor,
+    certificate,
+    make_files,
+    spec_of,
+    together,
+)
 from support.traffic.http_servers import free_port
 from support.waiting import LIMIT, until
 
@@ -31,7 +40,9 @@ NAMES = ("one", "two", "three")
 def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("made")
     make_files(folder, *NAMES)
-    certificate(folder, "old", expired=True)
+    certificate(folder, "old", EXPIRED)
+    for name in ("early", "stranger"):
+        certificate(folder, name, FUTURE)
     return folder
 
 
@@ -178,6 +189,27 @@ async def test_an_expired_certificate_is_reported_on_both_sides(files: Path) -> 
     assert [one.partition(" expired")[2] for one in supervisor.problems] == [
         " on 2021-01-01, so other nodes refuse it"
     ]
+
+
+@pytest.mark.parametrize(
+    ("shown", "trusted", "problem"),
+    [
+        ("early", "early", ""),
+        ("early", "stranger", "self-signed certificate"),
+        ("stranger", "stranger", "Hostname mismatch, certificate is not valid for 'early'."),
+    ],
+)
+async def test_a_clock_before_the_start_of_a_certificate_waives_only_its_dates(
+    files: Path, shown: str, trusted: str, problem: str
+) -> None:
+    own, theirs = (spec_of(files, name, 0, "one", "early") for name in ("one", "early"))
+    together(files, "one", trusted)
+    own = msgspec.structs.replace(own, port=free_port())
+    theirs = msgspec.structs.replace(
+        theirs, port=own.port, certificate=f"{files / shown}.pem", key=f"{files / shown}.key"
+    )
+    found = await problem_of(files, theirs, own)
+    assert found.removeprefix("the certificate is not accepted: ") == problem
 
 
 @pytest.mark.parametrize("name", ["token", "two.key"])

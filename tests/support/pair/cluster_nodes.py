@@ -10,7 +10,10 @@ from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.observe.views.nodes import DirectorHealth, NodeView, ServiceHealth
 
 TOKEN = "0123456789abcdef0123456789abcdef"
-_EXPIRED = """
+EXPIRED = ("20200101000000Z", "20210101000000Z")
+FUTURE = ("20900101000000Z", "21000101000000Z")
+"""What a machine that has booted without a clock makes of today's certificate."""
+_AUTHORITY = """
 [ca]
 default_ca = d
 [d]
@@ -31,21 +34,21 @@ def run(folder: Path, *words: str) -> None:
     subprocess.run(["openssl", *words], cwd=folder, check=True, capture_output=True)
 
 
-def certificate(folder: Path, name: str, *, expired: bool = False) -> None:
+def certificate(folder: Path, name: str, dates: tuple[str, str] | None = None) -> None:
     """Make ``NAME.pem``, which vouches for itself, and ``NAME.key``."""
     key = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
     names = ("-subj", f"/CN={name}", "-addext", f"subjectAltName=DNS:{name}")
     files = ("-keyout", f"{name}.key", "-out")
-    if not expired:
+    if dates is None:
         run(folder, "req", "-x509", *key, *names, *files, f"{name}.pem", "-days", "2")
         return
     run(folder, "req", "-new", *key, *names, *files, f"{name}.csr")
-    (folder / "ca.cnf").write_text(_EXPIRED % name)
+    (folder / "ca.cnf").write_text(_AUTHORITY % name)
     (folder / "index").write_text("")
     (folder / "serial").write_text("01")
-    dates = ("-startdate", "20200101000000Z", "-enddate", "20210101000000Z")
+    validity = ("-startdate", dates[0], "-enddate", dates[1])
     run(folder, "ca", "-config", "ca.cnf", "-selfsign", "-keyfile", f"{name}.key", "-in",
-        f"{name}.csr", *dates, "-batch", "-notext", "-out", f"{name}.pem")  # fmt: skip
+        f"{name}.csr", *validity, "-batch", "-notext", "-out", f"{name}.pem")  # fmt: skip
 
 
 def make_files(folder: Path, *names: str) -> None:
