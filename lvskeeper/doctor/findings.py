@@ -11,7 +11,7 @@ from typing import Final, TypeAlias, final
 from lvskeeper.core.ipvs.dialect import MAINLINE, Traits
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.daemon.specs.cluster import ClusterSpec
-from lvskeeper.daemon.specs.common import Script
+from lvskeeper.daemon.specs.common import ProcessClass, Script
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.daemon.specs.router import RouterSpec
@@ -159,6 +159,7 @@ class Needs:
     snmp_socket: str = ""
     speaks_bfd: bool = False
     """Whether there may be BFD sessions: configured ones, or sessions for fast fail-over."""
+    bfd_scheduling: ProcessClass | None = None
     bfd: tuple[tuple[Address, int], ...] = ()
     """The neighbours of configured BFD sessions, and the UDP port of their packets."""
     servers: tuple[Address, ...] = ()

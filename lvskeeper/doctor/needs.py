@@ -23,7 +23,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.daemon.supervisor.cleanup import left_behind
 from lvskeeper.doctor import bfd as doctor_bfd
-from lvskeeper.doctor import cluster, virtual_addresses
+from lvskeeper.doctor import cluster, container, virtual_addresses
 from lvskeeper.doctor import kernel as doctor_kernel
 from lvskeeper.doctor import network as doctor_net
 from lvskeeper.doctor.adverts import virtual_routers
@@ -54,6 +54,7 @@ from lvskeeper.doctor.snmp import snmpd
 from lvskeeper.doctor.vrrp_checks import vrrp_checks
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.addresses import read_network
+from lvskeeper.kernel.system.container import is_unprivileged
 from lvskeeper.units import Address
 
 OTHERS: Final = frozenset({"keepalived", "ldirectord", "vrrpd", "ucarp"})
@@ -123,6 +124,7 @@ def needs_of(
             for local in pool.addresses
         ),
         speaks_bfd=bfd is not None,
+        bfd_scheduling=bfd.scheduling if bfd else None,
         bfd=tuple(
             (session.neighbour, MULTIHOP_PORT if session.multihop else SINGLE_HOP_PORT)
             for session in sessions
@@ -180,6 +182,9 @@ def examine(
 ) -> list[Finding]:
     """Run all checks; *listen* is the number of seconds to wait for adverts."""
     found: list[Finding] = []
+    if is_unprivileged():
+        found += container.refused(needs)
+        needs = container.possible(needs)
     needs = doctor_kernel.of_dialect(needs)
     for kernel in (
         doctor_kernel.version, doctor_kernel.modules, doctor_kernel.dialect,

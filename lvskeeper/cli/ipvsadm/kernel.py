@@ -187,6 +187,10 @@ class Kernel:
 
 
 def _no_access(number: int) -> CommandLineError:
+    from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
+
+    if is_unprivileged():
+        return CommandLineError(str(cannot_have("IPVS")))
     reason = "Permission denied (you must be root)"
     return CommandLineError(_NO_IPVS.format(reason if number == errno.EPERM else strerror(number)))
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
 
 LIBRARY: Final = "libbpf.so.1"
 PROGRAMS: Final = Path(__file__).parents[2] / "bpf"
@@ -448,6 +449,8 @@ def _failure(action: str) -> OperatorError:
     if details := next((line for line in _lines if line), ""):
         reason = f"{reason} ({details.splitlines()[0].removeprefix('libbpf: ')})"
     if code == errno.EPERM:
+        if is_unprivileged():
+            return cannot_have("eBPF programs")
         return OperatorError(
             f"{action}: {reason}", status=ExitStatus.PERMISSION, hint="Run it as root."
         )

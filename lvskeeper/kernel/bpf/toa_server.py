@@ -15,6 +15,7 @@ from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.libbpf import Programs, Table, is_bpf_file_system
+from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
 
 PINS: Final = Path("/sys/fs/bpf/lvskeeper-toa")
 """Default folder of the pins."""
@@ -122,6 +123,8 @@ def _make_folder(pins: Path) -> None:
 
 
 def _refused(pins: Path, error: OSError) -> OperatorError:
+    if is_unprivileged():
+        return cannot_have("eBPF programs", ExitStatus.UNSUPPORTED)
     if isinstance(error, PermissionError) and os.geteuid():
         return OperatorError(
             f"{pins}: {error.strerror}", status=ExitStatus.PERMISSION, hint="Run it as root."

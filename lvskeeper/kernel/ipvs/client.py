@@ -49,6 +49,7 @@ from lvskeeper.kernel.netlink.channel import (
     SocketFactory,
     open_socket,
 )
+from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
 from lvskeeper.units import Address
 
 Dump: TypeAlias = tuple[bytes, ...]
@@ -159,6 +160,8 @@ class IpvsClient:
             self._load()
             family = self._family()
         if family is None:
+            if is_unprivileged():  # the module would not help
+                raise cannot_have("IPVS", ExitStatus.UNSUPPORTED)
             raise OperatorError(
                 "this kernel has no IPVS",
                 status=ExitStatus.UNSUPPORTED,
@@ -168,6 +171,9 @@ class IpvsClient:
         self._encoder = Encoder(family.number, traits)
         self._services = ServiceReader(traits)
         self._destinations = DestinationReader(traits)
+        if is_unprivileged():
+            # Anyone may look the family up. Meet the refusal before a caller changes sysctls.
+            self._dump("services", Encoder.dump_services)
 
     def close(self) -> None:
         """Close the socket."""
@@ -462,6 +468,8 @@ class IpvsClient:
 
 def _refused(what: str, error: NetlinkError) -> OperatorError:
     if error.number in (errno.EPERM, errno.EACCES):
+        if is_unprivileged():
+            return cannot_have("IPVS")
         return OperatorError(
             f"{what}: not permitted",
             status=ExitStatus.PERMISSION,

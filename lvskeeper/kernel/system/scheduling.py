@@ -2,6 +2,7 @@
 
 import contextlib
 import ctypes
+import errno
 import os
 import resource
 from collections.abc import Callable, Iterator, Sequence
@@ -9,6 +10,8 @@ from pathlib import Path
 from typing import Final, final
 
 from msgspec import Struct
+
+from lvskeeper.kernel.system.container import is_unprivileged
 
 _INHERITED_CPUS: Final = os.sched_getaffinity(0)
 """The CPUs that the parent process chose; used if the configuration names none."""
@@ -55,8 +58,18 @@ def set_scheduling(
         try:
             work()
         except (OSError, ValueError) as error:
-            refused.append(Refused(what, getattr(error, "strerror", None) or str(error)))
+            refused.append(Refused(what, _reason(error)))
     return tuple(refused)
+
+
+def _reason(error: OSError | ValueError) -> str:
+    # mlockall reports its limit as a lack of memory.
+    if (
+        getattr(error, "errno", 0) in {errno.EPERM, errno.EACCES, errno.ENOMEM}
+        and is_unprivileged()
+    ):
+        return "not permitted in this unprivileged container"
+    return getattr(error, "strerror", None) or str(error)
 
 
 @contextlib.contextmanager

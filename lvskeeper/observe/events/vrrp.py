@@ -512,12 +512,15 @@ class DirectorBack(Event, frozen=True):
 
 @final
 class SchedulingFailed(Event, frozen=True):
-    """The router process could not get the configured real-time scheduling or memory lock."""
+    """The router or BFD process could not get its real-time scheduling or memory lock."""
 
     NAME: ClassVar = "scheduling_failed"
     LEVEL: ClassVar = Level.WARNING
     MOMENTARY: ClassVar = "It is advice, and no client fails for it; `status` has a note."
-    CURE: ClassVar = "Run lvskeeper as root, or with CAP_SYS_NICE and CAP_IPC_LOCK."
+    CURE: ClassVar = (
+        "Run lvskeeper as root, or with CAP_SYS_NICE and CAP_IPC_LOCK. In an unprivileged "
+        "container that does not help: choose intervals that allow for delays, or use a VM."
+    )
     what: Annotated[str, "the requested setting"]
     reason: Annotated[str, "error of the kernel"]
 
