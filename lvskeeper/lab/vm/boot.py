@@ -64,7 +64,7 @@ def find_busybox() -> Path:
 
 def busybox_for(image: Path) -> Path:
     """Return a busybox that the kernel *image* can run."""
-    if not processor_of(image).is_foreign:
+    if processor_of(image).is_native:
         return find_busybox()
     root = image.parent.parent
     return _static_busybox(_program_folders(root), f"Unpack that of its processor in {root}.")

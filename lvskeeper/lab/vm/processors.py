@@ -33,9 +33,9 @@ class Processor:
         return f"qemu-system-{self.name}"
 
     @property
-    def is_foreign(self) -> bool:
-        """Whether this machine's programs cannot run on it."""
-        return self.name != platform.machine()
+    def is_native(self) -> bool:
+        """Whether this machine has it."""
+        return self.name == platform.machine()
 
 
 X86_64: Final = Processor(
@@ -72,7 +72,7 @@ def processor_of(image: Path) -> Processor:
         if header.startswith(mark, place):
             return processor
     for processor in PROCESSORS:
-        if not processor.is_foreign:
+        if processor.is_native:
             return processor
     raise OperatorError(
         f"the laboratory has no VM for the processor {platform.machine()}",

@@ -132,7 +132,7 @@ def _run_in_vm(argv: list[str], machine: Machine) -> int:
             hint="`PYTHONPATH=tests python -m root_image FILE` makes one.",
         )
     image, accelerators, started = _prepare(), _accelerators(machine), time.monotonic()
-    if machine.root_image is None and processor_of(image).is_foreign:
+    if machine.root_image is None and not processor_of(image).is_native:
         raise OperatorError(
             f"{image} is for another processor, so it cannot run this machine's programs",
             status=ExitStatus.CONFIG,

@@ -1,6 +1,7 @@
 """The VM runner, as far as it can be tested without a boot."""
 
 import os
+import platform
 import shutil
 import signal
 import subprocess
@@ -11,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from lvskeeper.errors import OperatorError
-from lvskeeper.lab.vm import boot, guest, kernels
+from lvskeeper.lab.vm import boot, guest, kernels, processors
 from lvskeeper.lab.vm import runner as vm
 from lvskeeper.lab.vm.machine import Machine
 
@@ -133,6 +134,46 @@ def test_kvm_and_emulation_boot_at_once_unless_one_is_chosen(
 def test_a_missing_root_image_is_named(tmp_path: Path) -> None:
     with pytest.raises(OperatorError, match=r"the root image .*/root\.img is not a file"):
         vm.run_where_ipvs_is(["true"], Machine(root_image=tmp_path / "root.img"))
+
+
+def kernel_for(processor: processors.Processor, root: Path) -> Path:
+    image = unpack(root, "6.1.0")
+    place, mark = processor.magic
+    image.write_bytes(bytes(place) + mark)
+    return image
+
+
+@pytest.mark.parametrize("host", ["x86_64", "aarch64"])
+def test_the_image_decides_the_processor_and_a_compressed_one_has_the_hosts(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, host: str
+) -> None:
+    monkeypatch.setattr(platform, "machine", lambda: host)
+    for processor in processors.PROCESSORS:
+        assert (
+            processors.processor_of(kernel_for(processor, tmp_path / processor.name)) is processor
+        )
+    compressed = unpack(tmp_path, "6.8.0-generic")
+    assert processors.processor_of(compressed).name == host
+    monkeypatch.setattr(platform, "machine", lambda: "riscv64")
+    with pytest.raises(OperatorError, match="no VM for the processor riscv64"):
+        processors.processor_of(compressed)
+
+
+def test_another_processor_needs_its_own_busybox_and_root_image(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    image = kernel_for(processors.ARM64, tmp_path)
+    (tmp_path / processors.ARM64.qemu).touch(0o755)  # found, and never started
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(platform, "machine", lambda: "x86_64")
+    monkeypatch.setenv(kernels.KERNEL_VARIABLE, str(image))
+    with pytest.raises(OperatorError, match="needs a static busybox") as caught:
+        vm.run_where_ipvs_is(["true"])
+    assert str(tmp_path) in caught.value.hint
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/busybox").touch(0o755)
+    with pytest.raises(OperatorError, match="is for another processor"):
+        vm.run_where_ipvs_is(["true"])
 
 
 def test_an_unknown_accelerator_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
