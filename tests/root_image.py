@@ -11,7 +11,7 @@ import sys
 import sysconfig
 import tempfile
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -35,13 +35,15 @@ MIB: Final = 1 << 20
 BLOCK: Final = 4096
 
 
+def packages_for(purposes: Sequence[str]) -> list[str]:
+    """Return the packages that packaging/apt.txt names for *purposes*."""
+    lines = map(str.split, (ROOT / "packaging/apt.txt").read_text().splitlines())
+    return [words[1] for words in lines if words and words[0] in purposes]
+
+
 def packages(purposes: Sequence[str]) -> set[str]:
     fields = "${db:Status-Status}\t${Package}\t${Essential}\t${Provides}\t${Depends},${Pre-Depends}"
-    wanted = [
-        words[1]
-        for words in map(str.split, (ROOT / "packaging/apt.txt").read_text().splitlines())
-        if words and words[0] in purposes
-    ]
+    wanted = packages_for(purposes)
     wanted.append(Path(sys.executable).resolve().name)  # it may be newer than the system's python3
     providers, needs = defaultdict(list), {}
     for line in _output("dpkg-query", "--show", "--showformat", f"{fields}\n").splitlines():
@@ -71,12 +73,16 @@ def files(purposes: Sequence[str]) -> list[str]:
         links = (link for link in Path(folder).iterdir() if link.is_symlink())
         listed += [str(link) for link in links if link.readlink().match("/etc/alternatives/*")]
     # The standard library's bytecode is in no package either
-    trees = (sysconfig.get_path("stdlib"), modules_folder(find_kernel_image()), *GENERATED_TREES)
+    trees = (sysconfig.get_path("stdlib"), *GENERATED_TREES, sys.prefix)
+    return _with_checkout(listed, trees, find_kernel_image())
+
+
+def _with_checkout(listed: Iterable[str], trees: Iterable[str], kernel: Path) -> list[str]:
     # Without its cache, Hypothesis parses all of lvskeeper, which takes minutes in emulation
     checkout = [one for one in ROOT.iterdir() if one.name[0] != "." or one.name == ".hypothesis"]
-    for top in (*trees, *checkout, sys.prefix, PUBLIC_FILES):
-        listed += _tree(str(top))
-    found = {_without_links(one) for one in listed if one.startswith("/") and os.path.lexists(one)}
+    tops = (*trees, modules_folder(kernel), *checkout, PUBLIC_FILES)
+    paths = [*listed, *(path for top in tops for path in _tree(str(top)))]
+    found = {_without_links(one) for one in paths if one.startswith("/") and os.path.lexists(one)}
     return sorted(one for one in found if not UNUSED.search(one))
 
 
@@ -93,14 +99,28 @@ def _without_links(path: str) -> str:
 
 
 def write(target: Path, purposes: Sequence[str] = PURPOSES) -> None:
-    chosen = files(purposes)
+    _write(target, {"": files(purposes)})
+
+
+def write_with_system(target: Path, system: Path, kernel: Path) -> None:
+    """Write an image with the programs in the folder *system*, for another processor's *kernel*."""
+    paths = (path.removeprefix(str(system)) for path in _tree(str(system)))
+    programs = [path for path in paths if path and not UNUSED.search(path)]
+    _write(target, {str(system): programs, "": _with_checkout((), (), kernel)})
+
+
+def _write(target: Path, sources: Mapping[str, Sequence[str]]) -> None:
+    """*sources* has the paths in the image, by the folder in front of them on this machine."""
+    chosen = [folder + path for folder, paths in sources.items() for path in paths]
     size = sum(os.lstat(one).st_size + BLOCK for one in chosen) // MIB + 64
     with tempfile.TemporaryDirectory(dir=target.parent) as stage:
-        pack = "tar -c --format=posix --ignore-failed-read --no-recursion -C / -T -"
-        subprocess.run(
-            ["bash", "-o", "pipefail", "-c", f'umask 022; {pack} | tar -xp -C "$0"', stage],
-            input="\n".join(f".{one}" for one in chosen), text=True, check=True,
-        )  # fmt: skip
+        pack = 'tar -c --format=posix --ignore-failed-read --no-recursion -C "$1/" -T -'
+        script = f'umask 022; {pack} | tar -xp -C "$0"'
+        for folder, paths in sources.items():
+            subprocess.run(
+                ["bash", "-o", "pipefail", "-c", script, stage, folder],
+                input="\n".join(f".{one}" for one in paths), text=True, check=True,
+            )  # fmt: skip
         _output(
             "mke2fs", "-q", "-t", "ext4", "-O", "^has_journal,^metadata_csum", "-b", str(BLOCK),
             "-N", str(len(chosen) + 1000), "-d", stage, str(target), f"{size // 2 * 2}M",

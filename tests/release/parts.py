@@ -197,6 +197,9 @@ PARTS = (
     Part("examples", "conf/", (
         Files("examples", "package/examples_test.py", load=Load.ONE_PROCESSOR),
     )),
+    Part("arm", "packed structures, C calls, the laboratory's VM, pinned packages", (
+        Files("guests", "package/arm_test.py", processes=2, load=Load.ONE_PROCESSOR),
+    )),
     Part("bench", "code that runs for each check or advert", (
         Program("bench", "bench", Load.MACHINE),
     )),

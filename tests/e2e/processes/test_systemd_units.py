@@ -10,6 +10,7 @@ import sys
 import sysconfig
 import tempfile
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -32,6 +33,8 @@ pytestmark = [
     NEEDS_PROGRAMS,
 ]
 
+FIRST: Final = (ROOT / "conf/first.conf").read_text()
+FILE: Final = "etc/lvskeeper/lvskeeper.conf"
 UNITS: Final = "/run-units"
 INSTALL: Final = f"""
 folder=$1 checkout=$2 environment=$3 packages=$4
@@ -104,19 +107,29 @@ def client(director: Container) -> Iterator[Namespace]:
         yield client
 
 
+def journal_of(director: Container) -> str:
+    return director.run("journalctl", "--no-pager", "-o", "cat").stdout
+
+
+def start(director: Container, text: str) -> None:
+    journal = partial(journal_of, director)
+    (director.root / FILE).write_text(text)
+    (director.root / FILE).chmod(0o644)
+    assert director.run("systemctl", "start", "lvskeeper", check=False).returncode == 0, journal()
+    wait_until(lambda: "192.0.2.10/" in director.run("ip", "address").stdout, journal, pause=0.5)
+
+
+def stop(director: Container) -> None:
+    director.run("systemctl", "stop", "lvskeeper")
+    assert director.run("systemctl", "show", "-P", "Result", "lvskeeper").stdout == "success\n"
+    assert director.run("ipvsadm", "-Sn").stdout == ""
+    assert "192.0.2.10/" not in director.run("ip", "address").stdout
+
+
 def test_the_unit_serves_a_client_as_its_user_and_gets_its_programs(
     director: Container, client: Namespace
 ) -> None:
-    def journal() -> str:
-        return director.run("journalctl", "--no-pager", "-o", "cat").stdout
-
-    first = (ROOT / "conf/first.conf").read_text()
-    file = director.root / "etc/lvskeeper/lvskeeper.conf"
-    file.write_text(first.replace("lb_kind FNAT", "lb_kind FNAT\ntoa"))
-    file.chmod(0o644)
-    assert director.run("systemctl", "start", "lvskeeper", check=False).returncode == 0, journal()
-
-    wait_until(lambda: "192.0.2.10/" in director.run("ip", "address").stdout, journal, pause=0.5)
+    start(director, FIRST.replace("lb_kind FNAT", "lb_kind FNAT\ntoa"))
     assert {ask(client, "192.0.2.10", 80).peer for _ in range(4)} <= {"192.0.2.200", "192.0.2.201"}
     assert "lvskeeper" in director.run("tc", "filter", "show", "dev", "eth0", "egress").stdout
 
@@ -127,8 +140,53 @@ def test_the_unit_serves_a_client_as_its_user_and_gets_its_programs(
     assert re.findall(r"^(?:Uid|NoNewPrivs|Seccomp):\s+(\d+)", status, re.MULTILINE) == [
         user, "1", "2",
     ]  # fmt: skip
+    stop(director)
 
-    director.run("systemctl", "stop", "lvskeeper")
-    assert director.run("systemctl", "show", "-P", "Result", "lvskeeper").stdout == "success\n"
-    assert director.run("ipvsadm", "-Sn").stdout == ""
-    assert "192.0.2.10/" not in director.run("ip", "address").stdout
+
+TRACKERS: Final = """
+vrrp_script alive {
+    script /bin/true
+    interval 1
+}
+vrrp_check web {
+    interval 1
+    TCP_CHECK {
+        connect_ip 192.0.2.22
+        connect_port 80
+    }
+}
+"""
+TRACKING: Final = "track_script {\nalive\n}\ntrack_check {\nweb\n}"
+
+
+@pytest.mark.long
+def test_the_commands_of_a_day_work_under_the_unit(director: Container, client: Namespace) -> None:
+    """The unit's filter of system calls must allow them, and their names differ by processor."""
+
+    def lvskeeper(*words: str) -> str:
+        done = director.run("lvskeeper", *words, check=False)
+        assert done.returncode == 0, f"{done}\n{journal_of(director)}"
+        return done.stdout
+
+    def servers() -> set[str]:
+        return {ask(client, "192.0.2.10", 80).server for _ in range(4)}
+
+    text = TRACKERS + FIRST.replace("router_id 51", f"router_id 51\n{TRACKING}")
+    start(director, text.replace("lb_algo wlc", "lb_algo rr"))
+    lvskeeper("status", "--is-ready", "--limit", "50s")
+    assert servers() == {"web21", "web22"}
+    assert "no problem" in lvskeeper("status")
+    # It warns of the VM's clock
+    assert ", 0 problems\n" in director.run("lvskeeper", "doctor", "--listen=0", check=False).stdout
+    trace = lvskeeper("trace", "--interface", "eth0", "--demo", "192.0.2.10:80")
+    assert "the connection is open" in trace
+
+    filters = partial(director.run, "tc", "filter", "show", "dev", "eth0", "ingress")
+    assert "lvskeeper" not in filters().stdout
+    (director.root / FILE).write_text(text.replace("redispatch", "fast_path"))
+    lvskeeper("reload")
+    wait_until(lambda: "lvskeeper" in filters().stdout, partial(journal_of, director), pause=0.5)
+    lvskeeper("drain", "192.0.2.21", "--wait", "--limit", "50s")
+    assert servers() == {"web22"}
+    assert "no problem" in lvskeeper("status")
+    stop(director)

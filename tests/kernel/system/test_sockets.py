@@ -59,8 +59,10 @@ def test_a_packet_has_the_time_of_its_arrival():
         before = time.time()
         sender.send(b"x")
         after = time.time()
-        _, ((_, _, stamp),), _, _ = receiver.recvmsg(1, 64)
-    assert before - 1e-6 <= read_time_stamp(stamp) <= after + 1e-6
+        _, messages, _, _ = receiver.recvmsg(1, 64)
+    # With 32 bits, glibc appends a copy that has a time of 64 bits
+    (arrival,) = {read_time_stamp(stamp) for _, _, stamp in messages}
+    assert before - 1e-6 <= arrival <= after + 1e-6
 
 
 @pytest.mark.parametrize("layout", ["=II", "=QQ"])
