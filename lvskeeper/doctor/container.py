@@ -22,6 +22,9 @@ def refused(needs: Needs) -> Iterator[Finding]:
         keywords = ", ".join(program.keyword for program in programs)
         error = cannot_have(f"IPVS, nor eBPF for {keywords}" if keywords else "IPVS")
         yield (problem if needs.given else note)("container", error.message, f"({error.hint})")
+    if needs.conntrackd:
+        error = cannot_have("state_sync, because conntrackd needs the host's root")
+        yield problem("container", error.message, "(remove state_sync: a VIP needs none)")
     for process, wanted, late in (
         ("the router process", needs.router.scheduling if needs.router else None, "adverts"),
         ("the BFD process", needs.bfd_scheduling, "BFD and fast_failover"),

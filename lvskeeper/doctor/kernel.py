@@ -21,6 +21,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.capabilities import effective
+from lvskeeper.kernel.system.container import is_unprivileged
 from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.kernel.system.sysctls import ROOT, State, conntrack_table, ensure, read_number
 from lvskeeper.kernel.system.sysctls import Finding as Sysctl
@@ -341,12 +342,18 @@ def clock(sources: Path = CLOCK) -> Iterator[Finding]:
     elif _unsynchronized():
         yield warning(
             "clock", f"not synchronized (source {source}): log times of two directors will differ",
-            f"{install_command('systemd-timesyncd')} && timedatectl set-ntp true"
-            if find_program("timedatectl")
-            else "(install and start an NTP daemon, such as ntpd)",
+            _how_to_synchronize(),
         )  # fmt: skip
     else:
         yield ok("clock", f"synchronized (source {source})")
+
+
+def _how_to_synchronize() -> str:
+    if is_unprivileged():
+        return "(synchronize the clock of the container's host)"
+    if find_program("timedatectl"):
+        return f"{install_command('systemd-timesyncd')} && timedatectl set-ntp true"
+    return "(install and start an NTP daemon, such as ntpd)"
 
 
 def _unsynchronized() -> bool:

@@ -65,7 +65,7 @@ class Kernel:
         Raises :class:`CommandLineError` if this kernel has no IPVS.
         """
         if not (self._find() or (_load_module() and self._find())):
-            raise CommandLineError(_NO_IPVS.format("Protocol not available"))
+            raise _no_ipvs("Protocol not available")
 
     def _find(self) -> bool:
         sequence = self._channel.sequence()
@@ -187,12 +187,16 @@ class Kernel:
 
 
 def _no_access(number: int) -> CommandLineError:
+    reason = "Permission denied (you must be root)"
+    return _no_ipvs(reason if number == errno.EPERM else strerror(number))
+
+
+def _no_ipvs(reason: str) -> CommandLineError:
     from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
 
     if is_unprivileged():
         return CommandLineError(str(cannot_have("IPVS")))
-    reason = "Permission denied (you must be root)"
-    return CommandLineError(_NO_IPVS.format(reason if number == errno.EPERM else strerror(number)))
+    return CommandLineError(_NO_IPVS.format(reason))
 
 
 def _load_module() -> bool:

@@ -21,6 +21,7 @@ from lvskeeper.kernel.netlink.monitor import Monitor, Overrun
 from lvskeeper.kernel.nft.client import Generation, refusal
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, attributes
+from lvskeeper.kernel.system.sockets import set_receive_buffer
 from lvskeeper.kernel.trace import listing
 from lvskeeper.kernel_names import numbered
 from lvskeeper.netlink import messages
@@ -39,8 +40,6 @@ _CODE_MASK: Final = 0xFF
 _FAMILIES: Final = {1: "inet", 2: "ip", 5: "netdev", 7: "bridge", 10: "ip6"}
 _BUFFER: Final = 4 << 20
 """Bytes. Room for the messages of some thousand packets."""
-_BUFFER_FORCE: Final = 33
-"""``SO_RCVBUFFORCE``, which exceeds the limit of ``net.core.rmem_max``."""
 _LIMIT: Final = "limit rate 100/second burst 200 packets"
 """Limits the marked packets, because each causes some 20 trace messages."""
 _CONNTRACK: Final = Path("/proc/sys/net/netfilter/nf_conntrack_count")
@@ -277,7 +276,7 @@ def _text(name: bytes) -> str:
 
 
 def _enlarge(receiver: socket.socket) -> None:
-    receiver.setsockopt(socket.SOL_SOCKET, _BUFFER_FORCE, _BUFFER)
+    set_receive_buffer(receiver, _BUFFER)
 
 
 def _conntrack_is_used() -> bool:

@@ -53,6 +53,7 @@ virtual_server 192.0.2.10 80 {
     }
 }
 """
+STATE_SYNC = "state_sync {\ninterface eth0\naddress 192.0.2.%d\nmulticast 225.0.0.50\n}\n"
 REFUSAL = "this unprivileged container cannot have"
 WORKS = "A VIP with vrrp_check or track_script works here"
 
@@ -123,6 +124,22 @@ def test_doctor_and_toa_name_the_container_for_ebpf(hosts, tmp_path):
         "toa", "enable", "--trust", "192.0.2.200", "--cgroup", tmp_path, "--pins", tmp_path / "pins"
     )
     assert f"{REFUSAL} eBPF programs" in done.stderr
+
+
+def test_state_sync_and_ipvsadm_name_the_cause_and_trace_works(hosts, tmp_path):
+    host, file, run_dir = hosts["one"], tmp_path / "file.conf", tmp_path / "run"
+    file.write_text(VIP + STATE_SYNC % NEAR["one"])
+    _, found = doctor(host, file, run_dir)
+    assert any(text.startswith(f"{REFUSAL} state_sync") for text in found["problem"]), found
+    assert "timedatectl" not in str(found)
+    with Daemon(host, file, run_dir) as daemon:
+        daemon.start(wait=False)
+        assert "can't open channel socket" in str(daemon.wait_for("state_sync_lost").fields)
+    assert f"{REFUSAL} IPVS" in host.lvskeeper("ipvs", "-L", "-n").stderr
+    done = host.lvskeeper("trace", "192.0.2.100", "--time", "1")
+    assert f"{REFUSAL} eBPF programs" in done.stderr
+    assert "as root" not in done.stderr
+    assert "rules of nftables (" not in done.stderr
 
 
 @pytest.mark.ipvs

@@ -199,7 +199,8 @@ class ConntrackdProcess:
         if self._child:
             os.kill(child, signal.SIGKILL)
         # The first error is the cause of the others.
-        errors = [line for line in _read(self._log).splitlines() if "[notice]" not in line]
+        lines = [line for line in _read(self._log).splitlines() if "[notice]" not in line]
+        errors = [line for line in lines if "[warning]" not in line] or lines
         reason = errors[0].rpartition("] ")[2] if errors else "it wrote no error"
         raise OperatorError(f"conntrackd does not start: {reason}", status=ExitStatus.KERNEL)
 
