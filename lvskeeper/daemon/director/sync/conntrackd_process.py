@@ -199,8 +199,7 @@ class ConntrackdProcess:
         if self._child:
             os.kill(child, signal.SIGKILL)
         # The first error is the cause of the others.
-        lines = [line for line in _read(self._log).splitlines() if "[notice]" not in line]
-        errors = [line for line in lines if "[warning]" not in line] or lines
+        errors = [line for line in _read(self._log).splitlines() if not _is_harmless(line)]
         reason = errors[0].rpartition("] ")[2] if errors else "it wrote no error"
         raise OperatorError(f"conntrackd does not start: {reason}", status=ExitStatus.KERNEL)
 
@@ -237,3 +236,8 @@ def _read(path: Path) -> str:
             return file.read(LOG_LIMIT)
     except OSError:
         return ""
+
+
+def _is_harmless(line: str) -> bool:
+    """Return whether conntrackd goes on after this *line*, as it does without its priority."""
+    return "[notice]" in line or "scheduler configuration failed" in line
