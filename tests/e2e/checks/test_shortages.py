@@ -212,6 +212,8 @@ async def refused_packets(address):
 
 
 async def test_a_full_conntrack_table_excuses_no_open_connection_and_no_local_script(lab):
+    # A full table makes room by dropping an unassured entry of an earlier test, if one is near
+    lab.director.run(["conntrack", "--flush"])
     async with checks_in(lab) as checks:
         hanging = asyncio.create_task(checks.probe(spec_of(HANGING, ADDRESSES[4])))
         await until(lambda: ":0051 01 " in Path("/proc/thread-self/net/tcp").read_text())
