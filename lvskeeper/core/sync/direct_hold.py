@@ -24,7 +24,8 @@ def render(services: Collection[ServiceKey]) -> str:
     rules = []
     for family, name in ((Family.INET, "ip"), (Family.INET6, "ip6")):
         keys = sorted(key for key in services if key.family is family)
-        if elements := ", ".join(f"{format_address(key.address)} . {key.port}" for key in keys):
+        if keys:
+            elements = ", ".join(f"{format_address(key.address)} . {key.port}" for key in keys)
             rules.append(
                 f"meta nfproto @{SWITCH} {name} daddr . tcp dport {{ {elements} }} "
                 f"tcp flags & (syn | ack) != syn counter name {CLIENTS_COUNTER} drop"

@@ -33,7 +33,7 @@ class Director:
     def restart(self):
         self.kill_conntrackd()
         self.exchange = Exchange()
-        self.exchange.has_services = True
+        self.exchange.on_services(has_any=True)
         self.apply(self.exchange.on_spec(self.pair.spec))
         self.follow(self.role)
 
@@ -142,7 +142,7 @@ class Director:
                 self.apply(exchange.on_local_ports_freed(exchange.local_ports.deletion, now))
         elif effect is Task.FIND_MISSED_ENDS and exchange.search.phase is Phase.MARK:
             self.marked = set(self.kernel)
-            exchange.search.on_marked()
+            exchange.search.on_marked({})
         elif effect is Task.FIND_MISSED_ENDS:
             assert self.role == BACKUP, "a master deletes copies"
             assert not self.marked & self.pair.open, "the copy of an open connection is deleted"

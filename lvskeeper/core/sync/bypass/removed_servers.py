@@ -43,6 +43,10 @@ class CopiedFlows:
         self.ways = {way: self.ways.get(way, (now, now + time)) for way, time in ways.items()}
         self._searched_at = now
 
+    def on_ended(self, way: Way) -> None:
+        """Note that the flows of *way* were deleted."""
+        del self.ways[way]
+
     def to_end(
         self,
         table: Mapping[ServiceKey, Collection[DestKey]],

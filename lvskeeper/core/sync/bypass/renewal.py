@@ -140,6 +140,10 @@ class Renewals:
         """Whether it knows no connection, and expects none."""
         return not (self._known or self.adopts)
 
+    def on_services(self, *, is_needed: bool) -> None:
+        """Note whether the file has a pair, and a service that may use this protocol."""
+        self.is_needed = is_needed
+
     def follow(self, moves: Moves) -> None:
         """Make a pass due after a move; the peer's copies may replace this director's entries."""
         if moves.changed_at != self._moves.changed_at:

@@ -64,7 +64,7 @@ class IpvsTransfer:
 
     def __init__(self, node: int, packets: int | None, now: float) -> None:
         self.peers: Final = SyncPeers(node, now)
-        self.peers_vips = set[Address]()
+        self._peers_vips = set[Address]()
         """The addresses of VRRP that the peer had well before the link failed."""
         self.unused_since: float | None = None
         """Set after a transfer from the master, until :meth:`on_listing`."""
@@ -90,13 +90,17 @@ class IpvsTransfer:
         self._left_out = {entry[:3]: used for entry, used in listed if used + ROUNDING < since}
 
     def needs_vips(self, split_since: float, now: float) -> bool:
-        """Return true once when :attr:`peers_vips` must be read."""
+        """Return true once when :meth:`on_peers_vips` must be called."""
         before = self._vips_since
         if now < self.peers.in_step_at + NEXT_BEAT:
             self._vips_since = split_since if self.peers.is_before_failure(split_since) else inf
         if self._vips_since == inf:
-            self.peers_vips = set()
+            self._peers_vips = set()
         return self._vips_since not in {before, inf}
+
+    def on_peers_vips(self, addresses: Iterable[Address]) -> None:
+        """Note the *addresses* of VRRP that this director lacks."""
+        self._peers_vips = set(addresses)
 
     def select(
         self, split_since: float, packets: int | None, now: float, *, serves: bool, with_nat: bool
@@ -124,7 +128,7 @@ class IpvsTransfer:
         """Return false if *entry* may have ended unnoticed; it has had no packet since then."""
         if abs(self._left_out.get(entry[:3], inf) - used_at) < ROUNDING:
             return False
-        if not only_news or not (entry.is_synced or entry.virtual.address in self.peers_vips):
+        if not only_news or not (entry.is_synced or entry.virtual.address in self._peers_vips):
             return True
         # With fast adverts, an own connection may have begun within a second of the failure.
         return used_at + (0 if entry.is_synced else ROUNDING) > self._failed_at

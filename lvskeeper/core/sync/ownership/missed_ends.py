@@ -114,8 +114,9 @@ class EndSearch:
         if (faults := figures.lost + figures.failed + figures.malformed) != self._faults:
             self._arrivals, self._faults = 0, faults
 
-    def on_marked(self) -> None:
-        """Note that the copies are marked."""
+    def on_marked(self, marks: dict[OpenConnection, float]) -> None:
+        """Note that the copies are marked, each with its expiry time in *marks*."""
+        self.marks = marks
         self.phase = Phase.PULL
 
     def on_deleted(self, count: int) -> None:

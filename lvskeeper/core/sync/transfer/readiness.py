@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from enum import StrEnum
-from math import inf
 from typing import Final, NamedTuple, final
 
 from msgspec import Struct
@@ -102,7 +101,8 @@ class Outlook:
         self._refill: _Mark | None = None
         self._flushed = self._is_settled = False
         self._span: tuple[float, Figures] | None = None
-        self._stalls, self.ready_at = 0, -inf
+        self._stalls = 0
+        self._ready_at: float | None = None
         self._known: tuple[Risk, ...] | None = None
         self.risks: tuple[Risk, ...] | None = None
         """Empty if connections would survive, ``None`` while unknown."""
@@ -111,6 +111,12 @@ class Outlook:
     def is_filled(self) -> bool:
         """Whether the peer's connections have arrived; a lost update does not count."""
         return self._is_settled and _EMPTY.isdisjoint(self.risks or ())
+
+    def is_too_early(self, read_at: float | None) -> bool:
+        """Return whether the master may not have known, at the last reading, that it is filled."""
+        if self._ready_at is None:
+            return False
+        return read_at is None or read_at < self._ready_at
 
     def on_refresh(self, entries: int, now: float) -> None:
         """Note that *entries* are sent again; the peer has them, so they are no backlog."""
@@ -144,7 +150,8 @@ class Outlook:
         self.risks = None if (unknown or facts.withholds) and not risks else risks
         changed = self.risks is not None and self.risks != self._known
         self._known = self._known if self.risks is None else self.risks
-        self.ready_at = self.ready_at if self.is_filled else now + READY_DELAY
+        if not self.is_filled:
+            self._ready_at = now + READY_DELAY
         return changed
 
     def _risks_of_conntrackd(self, facts: Facts, now: float) -> Iterator[Risk]:

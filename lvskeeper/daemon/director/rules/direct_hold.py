@@ -68,13 +68,13 @@ class DirectHold(Component):
 
 def _held_services(spec: DirectorSpec, own: Container[Address]) -> list[ServiceKey]:
     """Return the services for which no packet after IPVS belongs to this machine's programs."""
-    if not (spec.state_sync and spec.state_sync.hold and spec.state_sync.by_vrrp):
+    sync = spec.state_sync
+    if sync is None or not sync.hold or not sync.by_vrrp:
         return []
-    return [
-        key
-        for virtual in spec.virtual_servers
-        if not returns_through_director(virtual)
-        and not any(server.address in own for server in virtual.servers)
-        for key in virtual.keys
-        if is_tcp(key) and key.port
-    ]
+    services: list[ServiceKey] = []
+    for virtual in spec.virtual_servers:
+        is_direct = not returns_through_director(virtual)
+        has_local_server = any(server.address in own for server in virtual.servers)
+        if is_direct and not has_local_server:
+            services += [key for key in virtual.keys if is_tcp(key) and key.port]
+    return services

@@ -40,17 +40,16 @@ class BlockedPorts(Component):
         yield self._sync.job(Task.REPLACE_LOCAL_PORTS, self._replace_refused, INTERVAL / 2, SHARE)
 
     async def _free_client_ports(self) -> None:
-        exchange, split = self._exchange, self._exchange.claim.split
+        exchange = self._exchange
+        split = exchange.claimed_split
         await walk_entries(  # conntrackd sends each entry that changes
             partial(mark_ended, split=split),
-            lambda: exchange.claim.split is split and exchange.cache.withheld is None,
+            lambda: exchange.claimed_split is split and not exchange.is_cache_withheld,
         )
 
     async def _free_local_ports(self) -> None:
-        if deletion := self._exchange.local_ports.deletion:
-            await walk_entries(
-                forget_leftovers, lambda: self._exchange.local_ports.deletion is deletion
-            )
+        if deletion := self._exchange.port_deletion:
+            await walk_entries(forget_leftovers, lambda: self._exchange.port_deletion is deletion)
             await self._sync.handle(partial(self._exchange.on_local_ports_freed, deletion))
 
     async def _replace_refused(self) -> None:

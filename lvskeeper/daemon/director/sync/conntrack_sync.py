@@ -71,7 +71,7 @@ class ConntrackSync(Component):
             self._must_switch = True
             self.begin(Task.POLL)
         self._applied, self._reloaded = spec, True
-        self.exchange.has_services = bool(spec.virtual_servers)
+        self.exchange.on_services(has_any=bool(spec.virtual_servers))
         self._process.retry_at_once()
 
     @override
@@ -157,7 +157,7 @@ class ConntrackSync(Component):
                 self._beacon.place()
             elif self._beacon.placed:
                 self._beacon.take()
-            if not (exchange.withholding.awaits_client and self._traffic.spec is self._applied):
+            if not (exchange.awaits_client and self._traffic.spec is self._applied):
                 await self._traffic.stop()
             self._listen()
 
@@ -169,17 +169,17 @@ class ConntrackSync(Component):
 
     def _listen(self) -> None:
         exchange = self.exchange
-        peer_serves = exchange.spec.is_pair and not exchange.role.vrrp.alone
-        self._events.follow(written=exchange.withholding.watches, deleted=peer_serves)
-        if exchange.withholding.awaits_client:
+        self._events.follow(written=exchange.watches_clients, deleted=exchange.peer_may_serve)
+        if exchange.awaits_client:
             self._traffic.start(self._applied)
 
     async def _read(self) -> Reading:
-        gets_beacon = self.exchange.spec.is_managed_pair and self.exchange.mode is Mode.BACKUP
-        beacon = self._beacon.take() if gets_beacon else None
+        beacon = self._beacon.take() if self.exchange.gets_beacon else None
         figures = await self._process.control.figures()
+        if self._beacon.placed:  # it is no connection
+            figures = replace(figures, own=figures.own - 1)
         return Reading(
-            replace(figures, own=figures.own - self._beacon.placed),
+            figures,
             entries(),
             kernel.shortest_timeout(),
             beacon,
@@ -238,7 +238,8 @@ class ConntrackSync(Component):
                     has_hidden = exchange.mode is Mode.MASTER and await young.has_hidden()
                     await self._apply(exchange.on_fill(time.monotonic(), has_hidden=has_hidden))
             case Step.FIND_HIDDEN:
-                await self._apply(() if await young.has_hidden() else exchange.rebuild_cache())
+                if not await young.has_hidden():
+                    await self._apply(exchange.rebuild_cache())
             case Step.REPORT_ALL:
                 young.report_all()
             case Step.COPY_YOUNG:
@@ -249,6 +250,7 @@ class ConntrackSync(Component):
             case Step.REMOVE_BEACON:
                 self._beacon.take()
             case Step.READ_COPIES:
+                search = exchange.search  # a new role may replace it meanwhile
                 copies = copies_of_peer(self._applied, until)
                 with contextlib.suppress(OperatorError):
-                    exchange.search.on_copies(await asyncio.to_thread(list, copies))
+                    search.on_copies(await asyncio.to_thread(list, copies))

@@ -91,7 +91,8 @@ class IpvsLink:
         if transfer.unused_since is not None:
             await asyncio.to_thread(transfer.on_listing, self._listed(timeouts, LISTING_TIMEOUT))
         if transfer.needs_vips(split_since, time.monotonic()):
-            transfer.peers_vips = {*(await asyncio.to_thread(read_split, spec)).elsewhere}
+            split = await asyncio.to_thread(read_split, spec)
+            transfer.on_peers_vips(split.elsewhere)
         began = time.monotonic()
         selection = transfer.select(
             split_since, count_packets(), began, serves=serving, with_nat=carries_nat
@@ -118,14 +119,23 @@ class IpvsLink:
         It blocks. It skips those in *sent*, and adds the others: a second message would reset the
         state that they have reached on the peer.
         """
-        services, is_held, moving = ServiceLookup(spec), cache(is_own_address), set(spec.moving)
+        services = ServiceLookup(spec)
+        is_held = cache(is_own_address)
+        moving = set(spec.moving)
         found = []
         for is_handshake, entry in recent_entries(timeouts.tcp, BUFFER_TIME):
-            vip, key = entry.virtual.address, (entry.client, entry.virtual)
-            if vip not in moving or is_held(vip) or key in sent:
+            vip = entry.virtual.address
+            has_left = vip in moving and not is_held(vip)
+            key = entry.client, entry.virtual
+            if not has_left or key in sent:
                 continue
-            young = services.connection(*entry[:4])
-            if young and (young.forward not in TRANSLATING or (carries_nat and not young.fwmark)):
+            young = services.connection(entry.protocol, entry.client, entry.virtual, entry.server)
+            if young is None:
+                continue
+            is_direct = young.forward not in TRANSLATING
+            # The listing has no firewall mark, and a wrong guess binds NAT to another service.
+            can_send_nat = carries_nat and not young.fwmark
+            if is_direct or can_send_nat:
                 found.append(young._replace(is_handshake=is_handshake))
                 sent.add(key)
         with contextlib.suppress(OSError):  # link down or firewalled; missing beats show it

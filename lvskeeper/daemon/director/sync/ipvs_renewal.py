@@ -65,9 +65,9 @@ class IpvsRenewal(Component):
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         keys = (key for virtual in spec.virtual_servers for key in virtual.keys)
-        self._renewals.is_needed = bool(spec.state_sync and spec.state_sync.is_pair) and any(
-            key.fwmark or key.protocol == self._protocol for key in keys
-        )
+        is_pair = spec.state_sync is not None and spec.state_sync.is_pair
+        has_protocol = any(key.fwmark or key.protocol == self._protocol for key in keys)
+        self._renewals.on_services(is_needed=is_pair and has_protocol)
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -111,7 +111,7 @@ class IpvsRenewal(Component):
 
     async def _make_pass(self, spec: DirectorSpec, lifetime: float, now: float) -> None:
         renewals, is_synced = self._renewals, self._sync.brings_entries()
-        serves = self._exchange.role.vrrp.serves
+        serves = self._exchange.serves
         # Only `copy_after` copies connections in the middle of a transfer as a rule.
         delays = self._protocol is Protocol.TCP and spec.state_sync and spec.state_sync.copy_after
 

@@ -106,12 +106,13 @@ class IpvsSync(Component):
 
     async def send_young(self, sent: set[tuple[DestKey, DestKey]]) -> None:
         """Send what the peer may lack after a move; see :meth:`IpvsLink.send_young`."""
-        director, link = self._director, self._link
-        if link is not None and not director.client.traits.native_fullnat:
-            await asyncio.to_thread(
-                link.send_young, director.spec, director.client.timeouts(), sent,
-                carries_nat=self.carries_nat,
-            )  # fmt: skip
+        if self._link is None or self._director.client.traits.native_fullnat:
+            return
+        spec = self._director.spec
+        timeouts = self._director.client.timeouts()
+        await asyncio.to_thread(
+            self._link.send_young, spec, timeouts, sent, carries_nat=self.carries_nat
+        )
 
     def brings_entries(self) -> bool:
         """Return whether a sync daemon exchanges entries with a peer, whatever has started it."""

@@ -46,8 +46,7 @@ class MissedEnds(Component):
 
         copies = takewhile(is_current, copies_of_peer(self._director.spec))
         if search.phase is Phase.MARK:
-            search.marks = await asyncio.to_thread(_mark, copies)
-            search.on_marked()
+            search.on_marked(await asyncio.to_thread(_mark, copies))
         elif search.phase is Phase.DELETE:
             stale = await asyncio.to_thread(still_marked, copies, search.marks)
             try:

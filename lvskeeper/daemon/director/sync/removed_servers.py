@@ -47,7 +47,7 @@ class RemovedServers(Component):
         table = {key: client.destinations(key) for key in services}
         for way in flows.to_end(table, client.timeouts().udp, now, expires_at_once=at_once):
             if await asyncio.to_thread(_forget, way, is_alone=role.vrrp.alone):
-                del flows.ways[way]
+                flows.on_ended(way)
 
 
 def _check_times(spec: DirectorSpec) -> dict[ServiceKey, float]:

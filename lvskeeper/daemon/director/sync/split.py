@@ -43,14 +43,14 @@ class SplitClaims(Component):
             split = await asyncio.to_thread(read_split, self._director.spec)
             await self._sync.handle(partial(exchange.on_split, claim, split))
             # A MASTER's conntrackd refreshes its part by itself.
-            if split != claim.sent or not exchange.role.vrrp.master:
+            if split != claim.sent or not exchange.is_master:
                 await asyncio.to_thread(self._report, claim, split)
             await self._sync.handle(partial(exchange.on_reported, claim, entries()))
 
     def _report(self, claim: Claim, split: Split) -> None:
         def is_wanted(entry: LabelledEntry) -> bool:
             serves = split.serves(*ct.destinations_of(entry.attributes, entry.family))
-            is_own = self._exchange.role.vrrp.master or not ct.is_injected(entry.attributes)
+            is_own = self._exchange.is_master or not ct.is_injected(entry.attributes)
             return claim.reports(serves, is_own=is_own, has_ended=ct.has_ended(entry.attributes))
 
         def goes_on(_entry: LabelledEntry) -> bool:

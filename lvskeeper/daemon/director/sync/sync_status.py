@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable, Iterator
-from math import inf, isfinite
+from math import inf
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -64,7 +64,7 @@ class SyncStatus(Component):
         self.errors.poll(exchange.figures, now)
         facts = Facts(
             running=exchange.is_running,
-            peer=exchange.peer.is_present,
+            peer=exchange.has_peer,
             figures=exchange.figures,
             unsynced=ipvs.lacking,
             tracks=exchange.spec.tracks,
@@ -72,9 +72,9 @@ class SyncStatus(Component):
             delayed=self._is_late(),
             entries=entries(),
             untracked=self._copies_nat and read_number(COPIES.name) == 0,
-            withholds=exchange.cache.withheld is not None,
+            withholds=exchange.is_cache_withheld,
         )
-        if exchange.outlook.on_poll(facts, now):
+        if exchange.on_facts(facts, now):
             risks, own = "; ".join(self._risks()), exchange.figures.own
             self._emit(events.StateSyncCuts(risks) if risks else events.StateSyncKeeps(own))
 
@@ -105,10 +105,10 @@ class SyncStatus(Component):
             return None
         return StateSyncView(
             link=link_text(exchange.spec),
-            age=max(0.0, now - exchange.read_at) if isfinite(exchange.read_at) else None,
+            age=None if exchange.read_at is None else max(0.0, now - exchange.read_at),
             running=exchange.is_running,
-            peer=exchange.peer.is_present,
-            active=exchange.role.vrrp.master if exchange.role.is_known else None,
+            peer=exchange.has_peer,
+            active=exchange.is_master if exchange.role.is_known else None,
             keeps=exchange.keeps,
             doubts=self._risks(),
             own=figures.own,
@@ -146,5 +146,6 @@ class SyncStatus(Component):
             )
 
     def _risks(self) -> tuple[str, ...]:
-        risks, delays = self.exchange.outlook.risks or (), bool(self.exchange.spec.copy_after)
+        risks = self.exchange.risks
+        delays = bool(self.exchange.spec.copy_after)
         return tuple(describe_risks(risks, self._process.reason, self._ipvs.way, delays=delays))

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Iterator
-from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 from lvskeeper.core.sync.role import Role
@@ -23,8 +22,10 @@ class YoungEntries(Component):
 
     def __init__(self, director: Director, role: Role, sync: IpvsSync) -> None:
         super().__init__(director)
-        self._role, self._sync = role, sync
-        self._lost_at = -inf
+        self._role = role
+        self._sync = sync
+        self._lost_at = role.lost_at
+        """The last loss that it has followed."""
         self._has_lost = asyncio.Event()
         self._sent: set[tuple[DestKey, DestKey]] = set()
 

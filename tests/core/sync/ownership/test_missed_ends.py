@@ -23,7 +23,7 @@ def marked():
     """A search that has had the beacon 7 several times before its marks were complete."""
     search = EndSearch()
     assert (poll(search, None, 7, 7, 7), search.phase) == (0, Phase.MARK)
-    search.on_marked()
+    search.on_marked({})
     assert poll(search, 7) == 1
     return search
 
