@@ -9,16 +9,16 @@ import asyncio
 import contextlib
 import os
 import signal
-import time
+import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import msgspec
 
 from lvskeeper.daemon.control.listen import open_web
 from lvskeeper.daemon.control.process import BEAT_INTERVAL, control_main, listen
-from lvskeeper.daemon.ipc.channel import Channel, Heartbeat
+from lvskeeper.daemon.ipc.channel import Channel, Heartbeat, Loaded
 from lvskeeper.daemon.ipc.requests import (
     AccessRules,
     ControlProblem,
@@ -30,53 +30,48 @@ from lvskeeper.daemon.ipc.requests import (
     Response,
     WebRefusals,
 )
-from lvskeeper.daemon.runtime.backoff import Backoff
-from lvskeeper.daemon.runtime.fork import (
-    ForkedChild,
-    describe_status,
-    end_child,
-    fork_child,
-    keep_private,
-    share,
-)
+from lvskeeper.daemon.runtime.fork import ForkedChild, keep_private, share
+from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.snapshot import SOCKET_NAME
+from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
-
-if TYPE_CHECKING:
-    import socket
 
 MISSED_BEATS: Final = 6
 """Missed heartbeats after which the process counts as stuck.
 
 The limit is generous because the process has a low priority, and a large answer takes it seconds.
 """
-END_TIMEOUT: Final = 2.0
-"""Seconds. How long the process may take to exit after its channel was closed."""
 
 
 @final
-class ControlProcess:
+class ControlProcess(SideProcess):
     """Runs the control process, which serves the control socket."""
+
+    NAME = "control"
+    END_TIMEOUT = 2.0
 
     def __init__(
         self,
         run_dir: Path,
         emit: Emit,
         answer: Callable[[Request], Awaitable[Response]],
-        web: str = "",
+        web: str,
+        *,
+        dry_run: bool,
     ) -> None:
         """*answer* must answer every request within a limited time.
 
         *web* is the address of the status page, or empty. Raises :class:`OperatorError` if that
         address cannot be opened.
         """
+        super().__init__(emit)
         self._web = open_web(web) if web else None
         self._run_dir = run_dir
-        self._emit = emit
+        self._dry_run = dry_run
         self._answer = answer
-        self._serve: AccessRules | None = None
+        self._rules: AccessRules | None = None
         self._listener: socket.socket | None = None
         """The control socket, until the first process has it."""
         self._needed = asyncio.Event()
@@ -85,75 +80,74 @@ class ControlProcess:
         self._missed_beats = 0.0
         self.orders_at: float | None = None
         """Monotonic time of the last comparison of orders with the other nodes."""
-        self._running: asyncio.Task[None] | None = None
 
-    async def apply_access_rules(self, serve: AccessRules, tasks: asyncio.TaskGroup) -> None:
-        """Apply the access rules *serve*; open the control socket at the first call."""
-        changed, self._serve = serve != self._serve, serve
-        if serve != AccessRules(own_packets=serve.own_packets) or self._web is not None:
+    @override
+    async def _configure(self, loaded: Loaded) -> None:
+        """Apply the access rules of *loaded*; open the control socket at the first call."""
+        before, rules = self._rules, self._rules_of(loaded)
+        self._rules = rules
+        has_default_rules = rules == AccessRules(own_packets=rules.own_packets)
+        if not has_default_rules or self._web is not None:
             # Start the process now: only it can look up groups, talk to other nodes, and take
             # samples.
             self._needed.set()
-        if self._running is None:
+        if before is None:
             with contextlib.suppress(OSError):  # the process retries, and reports a failure
                 self._listener = listen(self._run_dir / SOCKET_NAME)
                 keep_private(self._listener)
-            self._running = tasks.create_task(self._run(tasks))
-        elif changed and self._channel is not None:
+        elif rules != before and self._channel is not None:
             with contextlib.suppress(ConnectionError):
-                await self._channel.send(serve)
+                await self._channel.send(rules)
 
+    def _rules_of(self, loaded: Loaded) -> AccessRules:
+        packets = loaded.own_packets
+        if loaded.namespaces.ipvs is None:
+            packets += loaded.sync_packets
+        rules = msgspec.structs.replace(loaded.control, own_packets=packets)
+        if self._dry_run:
+            # A dry run leaves its ports to the daemon that serves.
+            return msgspec.structs.replace(rules, cluster=None, web=None)
+        return rules
+
+    @override
     async def close(self) -> None:
         """End the control process, and close the socket."""
-        if self._running is not None:
-            self._running.cancel()
-            await asyncio.wait({self._running})
+        await super().close()
         if self._listener is not None:
             self._listener.close()
 
-    async def _wait_for_client(self, listener: "socket.socket") -> None:
-        """Wait until a client connects, or until the process is needed for something else."""
+    @override
+    async def _wait_until_needed(self) -> None:
+        """Let the first process wait for a client, or until it is needed for something else."""
+        if self._listener is None:
+            return
         loop = asyncio.get_running_loop()
-        loop.add_reader(listener, self._needed.set)
+        loop.add_reader(self._listener, self._needed.set)
         try:
             await self._needed.wait()
         finally:
-            loop.remove_reader(listener)
+            loop.remove_reader(self._listener)
 
+    @override
     def _fork(self) -> ForkedChild:
         """Start a process; the first one gets the control socket, later ones open a new one."""
-        listener, self._listener = self._listener, None
-        if listener is not None:
-            share(listener)
+        if self._listener is None:
+            return super()._fork()
+        share(self._listener)
         try:
-            return fork_child(
-                "control",
-                lambda sock: control_main(sock, self._run_dir, self._web, listener),
-                die_with_parent=True,
-            )
+            return super()._fork()
         finally:
-            if listener is not None:
-                listener.close()
+            self._listener.close()
+            self._listener = None
 
-    async def _run(self, tasks: asyncio.TaskGroup) -> None:
-        if self._listener is not None:
-            await self._wait_for_client(self._listener)
-        backoff = Backoff(first=0.5, longest=30.0, stable_after=60.0)
-        while True:
-            born = time.monotonic()
-            try:
-                child = self._fork()
-            except OSError as error:
-                why = error.strerror or str(error)
-            else:
-                why = describe_status(await self._live(child, tasks))
-            pause = backoff.next(time.monotonic() - born)
-            self._emit(events.RoleDied("control", why, format_duration(pause)))
-            await asyncio.sleep(pause)
+    @override
+    def _main(self, sock: socket.socket) -> int:
+        return control_main(sock, self._run_dir, self._web, self._listener)
 
-    async def _live(self, child: ForkedChild, tasks: asyncio.TaskGroup) -> int:
-        """Answer the requests of one process until it ends; return its status."""
-        watching = tasks.create_task(self._kill_when_stuck(child))
+    @override
+    async def _serve(self, child: ForkedChild) -> None:
+        """Answer the requests of one process until it ends."""
+        watching = self._tasks.create_task(self._kill_when_stuck(child))
         try:
             channel = self._channel = await Channel.connect(child.sock)
             decoder: msgspec.json.Decoder[FromControl | Heartbeat] = msgspec.json.Decoder(
@@ -161,14 +155,14 @@ class ControlProcess:
             )
             # An invalid message ends the process too; a new one starts after a pause.
             with contextlib.suppress(ConnectionError, ValueError):
-                assert self._serve is not None
-                await channel.send(self._serve)
+                assert self._rules is not None
+                await channel.send(self._rules)
                 while (message := await channel.receive(decoder)) is not None:
                     match message:
                         case Heartbeat():
                             self._missed_beats = 0
                         case Request():
-                            tasks.create_task(self._reply(channel, message))
+                            self._tasks.create_task(self._reply(channel, message))
                         case ControlProblem(message=reason, hint=hint):
                             self._emit(events.UpkeepFailed(reason, hint))
                         case WebRefusals(client, reason, total):
@@ -184,9 +178,6 @@ class ControlProcess:
             if self._channel is not None:
                 self._channel.close()
                 self._channel = None
-            child.release()
-            status = await end_child(child, END_TIMEOUT)
-        return status
 
     async def _kill_when_stuck(self, child: ForkedChild) -> None:
         # Count sleeps instead of elapsed time, so that a stall of the supervisor is not blamed on
@@ -195,10 +186,14 @@ class ControlProcess:
         while self._missed_beats < MISSED_BEATS:
             before = _cpu_seconds(child.pid)
             await asyncio.sleep(BEAT_INTERVAL)
-            # If the process ran at all, count only its CPU time: on a busy machine it gets little,
-            # and a successor would get no more.
-            self._missed_beats += (_cpu_seconds(child.pid) - before) / BEAT_INTERVAL or 1
-        self._emit(events.RoleStuck("control", format_duration(MISSED_BEATS * BEAT_INTERVAL)))
+            cpu_time = _cpu_seconds(child.pid) - before
+            if cpu_time:
+                # If the process ran at all, count only its CPU time: on a busy machine it gets
+                # little, and a successor would get no more.
+                self._missed_beats += cpu_time / BEAT_INTERVAL
+            else:
+                self._missed_beats += 1
+        self._emit(events.RoleStuck(self.NAME, format_duration(MISSED_BEATS * BEAT_INTERVAL)))
         os.kill(child.pid, signal.SIGKILL)
 
     async def _reply(self, channel: Channel, request: Request) -> None:

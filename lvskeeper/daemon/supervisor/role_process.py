@@ -185,7 +185,8 @@ class RoleProcess:
                     ):
                         self._on_news(message)
                     case Applied() | Failed() | Stopped():
-                        self.configured |= isinstance(message, Applied)
+                        if isinstance(message, Applied):
+                            self.configured = True
                         self._take(message)
                     case Response():
                         self._requests.resolve(message)

@@ -53,7 +53,6 @@ from lvskeeper.daemon.supervisor.apply import ConfigApplier
 from lvskeeper.daemon.supervisor.config_loader import ConfigLoader
 from lvskeeper.daemon.supervisor.control_process import ControlProcess
 from lvskeeper.daemon.supervisor.event_history import EventHistory
-from lvskeeper.daemon.supervisor.overload_watch import OverloadWatch
 from lvskeeper.daemon.supervisor.reload_report import ReloadReporter, State
 from lvskeeper.daemon.supervisor.reloads import (
     STOPPING,
@@ -66,6 +65,7 @@ from lvskeeper.daemon.supervisor.reloads import (
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleManager, RoleSlot
 from lvskeeper.daemon.supervisor.role_process import News
+from lvskeeper.daemon.supervisor.side_processes import SideProcesses
 from lvskeeper.daemon.supervisor.systemd import SystemdStatus
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, enter_namespace
@@ -73,14 +73,11 @@ from lvskeeper.kernel_names import daemon_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.snapshot import ReloadView
 from lvskeeper.units import format_duration
 
 if TYPE_CHECKING:
-    from lvskeeper.daemon.supervisor.check_process import CheckProcess
     from lvskeeper.daemon.supervisor.mail_queue import MailQueue
-    from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
 
 START_RETRY_DELAY: Final = 0.5
 """Seconds between two attempts to apply the first configuration."""
@@ -138,9 +135,6 @@ class Supervisor:
         self._emit = emit
         self._report = report
         self._mails: MailQueue | None = None
-        self._checks: CheckProcess | None = None
-        self._snmp: SnmpProcess | None = None
-        self._overload_watch = OverloadWatch(emit)
         self._claim: socket.socket | None = None
         """The socket that reserves the daemon's number."""
         self._stop_reason = ""
@@ -159,7 +153,6 @@ class Supervisor:
             run_dir=settings.run_dir,
             dry_run=settings.dry_run,
         )
-        self._request_handler.own_problems = self._own_problems
         self._loader = ConfigLoader(settings.file, settings.load_options)
         self._config_applier = ConfigApplier(self._role_manager, self._request_handler, emit)
         self._reporter = ReloadReporter(
@@ -168,8 +161,22 @@ class Supervisor:
         self._reporting: asyncio.Task[None] | None = None
         """Reports what the last reload changed."""
         self._control_process = ControlProcess(
-            settings.run_dir, emit, self._request_handler.answer, settings.web
+            settings.run_dir,
+            emit,
+            self._request_handler.answer,
+            settings.web,
+            dry_run=settings.dry_run,
         )
+        self._side_processes = SideProcesses(
+            self._control_process,
+            self._role_manager,
+            self._request_handler,
+            emit,
+            run_dir=settings.run_dir,
+            check_socket=settings.check_socket,
+            dry_run=settings.dry_run,
+        )
+        self._request_handler.own_problems = self._side_processes.problems
 
     async def run(self) -> ExitStatus:
         """Start, serve until a stop is requested, and stop; return the exit status."""
@@ -196,11 +203,9 @@ class Supervisor:
                     if not keeps_services:
                         await self._withdraw()
                     self._request_handler.flight_recorder.close()
-                    await self._control_process.close()
+                    await self._side_processes.close_before_roles()
                     status = await self._stop(remove=True, keep_services=keeps_services)
-                    await self._watch_overload(None)
-                    await self._apply_checks(None)
-                    await self._apply_snmp(None)
+                    await self._side_processes.close_after_roles()
                     await self._run_last_script()
                     return status
                 await self._stop(remove=False)
@@ -307,10 +312,8 @@ class Supervisor:
         match answer:
             case Applied():
                 self._reloads.on_applied(loaded)
-                await self._apply_access_rules()  # `status` must work once the start has returned
-                await self._apply_checks(loaded)
-                await self._apply_snmp(loaded)
-                await self._watch_overload(loaded)
+                # Before the start returns, because `status` must work then.
+                await self._side_processes.apply(loaded, self._tasks)
                 self._systemd_status.on_ready(answer)
                 if self._settings.on_ready is not None:
                     self._settings.on_ready()
@@ -332,12 +335,14 @@ class Supervisor:
     def _enter_namespaces(self, names: Namespaces) -> None:
         """Use the network namespaces *names* in this process and in all that it starts later."""
         run_dir = self._settings.run_dir
-        moved = bool(names.daemon) and enter_namespace(names.daemon)
-        moved |= choose_ipvs_namespace(names.ipvs)
+        daemon_moved = bool(names.daemon) and enter_namespace(names.daemon)
+        ipvs_moved = choose_ipvs_namespace(names.ipvs)
+        moved = daemon_moved or ipvs_moved
         if (before := read_namespaces(run_dir)) != names:
             from lvskeeper.daemon.supervisor.cleanup import left_behind
 
-            if (before != Namespaces() or moved) and left_behind(run_dir):
+            is_elsewhere = before != Namespaces() or moved
+            if is_elsewhere and left_behind(run_dir):
                 raise OperatorError(
                     f"the file has {names}, but an earlier daemon with {before} left entries",
                     status=ExitStatus.REFUSED,
@@ -446,10 +451,7 @@ class Supervisor:
             order.complete(ReloadView(applied=False, message=message))
             return None
         self._reloads.on_applied(loaded, order)
-        await self._apply_access_rules()
-        await self._apply_checks(loaded)
-        await self._apply_snmp(loaded, after=self._event_history.ring.last)
-        await self._watch_overload(loaded)
+        await self._side_processes.apply(loaded, self._tasks)
         took = time.monotonic() - started
         for event in applied_events(order, answer, took):
             self._emit(event)
@@ -468,54 +470,6 @@ class Supervisor:
         if view.result == "lost":
             lost = "; ".join(str(change) for change in view.served if change.lost)
             self._emit(events.ReloadLostService(lost))
-
-    async def _apply_access_rules(self) -> None:
-        """Apply the access rules of the running configuration to the control socket."""
-        running = self._reloads.running
-        if running is None:
-            return
-        of_sync = running.sync_packets if running.namespaces.ipvs is None else ()
-        rules = msgspec.structs.replace(running.control, own_packets=running.own_packets + of_sync)
-        if self._settings.dry_run:
-            # A dry run leaves its ports to the daemon that serves.
-            rules = msgspec.structs.replace(rules, cluster=None, web=None)
-        await self._control_process.apply_access_rules(rules, self._tasks)
-
-    def _own_problems(self) -> Iterator[ProblemView]:
-        yield from self._overload_watch.problems()
-        if self._checks is not None:
-            yield from self._checks.tls_files.problems()
-
-    async def _apply_checks(self, loaded: Loaded | None) -> None:
-        """Run the check process if *loaded* needs it; the router's first orders wait for it."""
-        if loaded is None or not loaded.has_checks or self._settings.check_socket is None:
-            checks, self._checks = self._checks, None
-            if checks is not None:
-                await checks.close()
-        elif self._checks is None:
-            from lvskeeper.daemon.supervisor.check_process import CheckProcess
-
-            self._checks = CheckProcess(self._settings.check_socket, self._emit, self._tasks)
-        else:
-            self._checks.reload()
-
-    async def _apply_snmp(self, loaded: Loaded | None, after: int = 0) -> None:
-        """Run the SNMP process if *loaded* needs it; a new one sends the events above *after*."""
-        if loaded is None or loaded.snmp == NOTHING or self._settings.dry_run:
-            snmp, self._snmp = self._snmp, None
-            if snmp is not None:
-                await snmp.close()
-            return
-        from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
-
-        self._snmp = self._snmp or SnmpProcess(
-            self._settings.run_dir, self._role_manager, self._request_handler, self._emit, after
-        )
-        self._snmp.apply(loaded, self._tasks)
-
-    async def _watch_overload(self, loaded: Loaded | None) -> None:
-        if not self._settings.dry_run:
-            await self._overload_watch.apply(loaded, self._tasks)
 
     def _warn(self, loaded: Loaded) -> None:
         if loaded.warnings:
