@@ -1,10 +1,10 @@
 """Monitor the interfaces and source addresses that instances need.
 
 The kernel's notifications become faults and source addresses of instances. Notifications about the
-addresses, routes and rules of instances go to :class:`VipManager`.
+addresses, routes and rules of instances go to :class:`VipManager`, and what a dead router has left
+to :class:`CrashRecovery`.
 """
 
-import contextlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from math import inf
@@ -17,7 +17,7 @@ from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion
 from lvskeeper.core.vrrp.tracking.priority import FAILED, Status, Track, TrackId, TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import PROTOCOL
-from lvskeeper.daemon.router.addresses.resignation import SavedInstances, resign
+from lvskeeper.daemon.router.addresses.crash_recovery import CrashRecovery
 from lvskeeper.daemon.router.addresses.vip_installer import AddressName
 from lvskeeper.daemon.router.addresses.vip_manager import VipManager
 from lvskeeper.daemon.router.addresses.vmacs import VmacManager, advert_source
@@ -47,8 +47,6 @@ from lvskeeper.units import NO_ADDRESS, Address, format_address
 if TYPE_CHECKING:
     import asyncio
 
-    from lvskeeper.core.vrrp.wire.packet import ChecksumKind
-
 _MONITORED: Final = frozenset({
     FaultKind.INTERFACE_DOWN, FaultKind.INTERFACE_MISSING, FaultKind.BASE_INTERFACE_DOWN,
     FaultKind.NO_PEER, FaultKind.NO_SOCKET, FaultKind.NO_IPV6, FaultKind.REFUSED,
@@ -76,9 +74,7 @@ class InterfaceMonitor(Component):
         self._client: Final = RouteClient()
         self._vips: Final = VipManager(shared, self._client)
         self._vmacs: Final = VmacManager(self._client, self._links, self._emit)
-        self._saved: Final = SavedInstances(shared.run_dir)
-        self._checksums: dict[InstanceKey, ChecksumKind] = {}
-        """The kinds of checksum that peers use, as last saved."""
+        self._recovery: Final = CrashRecovery(shared, self._client, self._vips, self._vmacs)
         self._monitor: RouteMonitor | None = None
         self._protocols: frozenset[int] = frozenset()
         self._spec = RouterSpec()
@@ -114,13 +110,14 @@ class InterfaceMonitor(Component):
         # seem to have just come up, and its first failure would count as a flap.
         self._fill()
         self._links.watch(_interfaces(spec), dict(spec.link_delays))
-        if self._vmacs.prepare(spec, left=self._vips.left_devices if first else ()):
+        left_devices = self._vips.left_devices if first else ()
+        if self._vmacs.prepare(spec, left=left_devices):
             self._fill()
         self._spec = spec
         if not first:
             self._vips.recover(self._driver.begin_turn(), spec)
         self._vips.prepare(spec, first=first)
-        self._save()
+        self._recovery.save(spec.instances)
 
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
@@ -144,26 +141,6 @@ class InterfaceMonitor(Component):
         """Install and announce the addresses that a master has now, and remove its others."""
         self._vips.on_addresses_changed(runtime)
 
-    def _save(self) -> None:
-        """Store the instances, so that a later router can resign for this one."""
-        configs = []
-        for config in self._spec.instances:
-            checksum = self._checksums.get(config.spec.key, config.rules.checksum)
-            configs.append(replace(config, rules=replace(config.rules, checksum=checksum)))
-        with contextlib.suppress(OSError):  # a full disk is reported for ``router.json``
-            self._saved.save(configs)
-
-    def _save_checksums(self) -> None:
-        """Save the kinds of checksum again if peers use other ones now."""
-        found: dict[InstanceKey, ChecksumKind] = {
-            key: runtime.encoder.checksum
-            for key, runtime in self._instances.runtimes.items()
-            if runtime.encoder.checksum is not runtime.config.rules.checksum
-        }
-        if found != self._checksums:
-            self._checksums = found
-            self._save()
-
     def _set_addresses(self, configs: Iterable[InstanceConfig]) -> None:
         self._virtual = frozenset(held.address for config in configs for held in config.addresses)
         self._named_sources = {config.spec.key: config.spec.source for config in configs}
@@ -174,34 +151,7 @@ class InterfaceMonitor(Component):
 
     @override
     def recover(self) -> None:
-        """Resign for an earlier router and remove its addresses; its devices may be reused."""
-        if not self._vips.left_behind:
-            return
-        try:
-            self._links.fill(self._client.links(), self._client.addresses(), self._loop.time())
-            self._resign()
-            self._vips.sweep()
-        except OperatorError as error:
-            self._emit(UpkeepFailed(error.message, error.hint))
-
-    def _resign(self) -> None:
-        """Resign for an earlier router if its addresses are still installed: it was master."""
-        configs = self._saved.load()
-        self._set_addresses(configs)
-        resign(
-            self.resolve(config)
-            for config in configs
-            if any(self._links.stands(*held.name) for held in config.addresses)
-        )
-
-    def _sweep(self) -> None:
-        """Remove what an earlier router left, if there is no configuration."""
-        try:
-            self._links.fill(self._client.links(), self._client.addresses(), self._loop.time())
-            self._vmacs.sweep(self._vips.left_devices)
-            self._vips.sweep()
-        except OperatorError as error:
-            self._emit(UpkeepFailed(error.message, error.hint))
+        self._recovery.recover(self._set_addresses, self.resolve)
 
     def _listen(self, protocols: frozenset[int]) -> None:
         if self._monitor is not None:
@@ -260,9 +210,10 @@ class InterfaceMonitor(Component):
         with self._driver.turn() as now:
             lost: dict[AddressName, int] = {}
             added: dict[AddressName, int] = {}
-            touched = False
+            may_affect_routes = False
             for item in news:
-                touched = self._handle(item, lost, now) or touched
+                if self._handle(item, lost, now):
+                    may_affect_routes = True
                 if isinstance(item, AddressNews) and item.present.address in self._virtual:
                     device = self._links.name(item.present.index)
                     added[item.present.address, item.present.prefix, device] = item.port
@@ -281,7 +232,7 @@ class InterfaceMonitor(Component):
             if added:
                 self._vips.remove_strays(added)
             self._vips.keep_own_first(self._with_new_address(news))
-            if touched:
+            if may_affect_routes:
                 self._vips.check_routes_soon()
 
     def _with_new_address(self, news: Sequence[News]) -> set[str]:
@@ -297,9 +248,8 @@ class InterfaceMonitor(Component):
         for item in news:
             # Only a failed link or an overrun is urgent. News of a working link can wait, and the
             # kernel sends some of it up to a second late.
-            if isinstance(item, Overrun) or (
-                isinstance(item, LinkNews) and (item.gone or not item.link.running)
-            ):
+            is_failed_link = isinstance(item, LinkNews) and (item.gone or not item.link.running)
+            if is_failed_link or isinstance(item, Overrun):
                 return False
         return self._loss_timer is not None or any(
             isinstance(item, AddressNews)
@@ -437,11 +387,13 @@ class InterfaceMonitor(Component):
             view = self._links.view(name)
             link = self._links.link(name)
             word = view.word
-            if name in flapping or (word == "down" and link is not None and link.running):
+            is_back_but_delayed = word == "down" and link is not None and link.running
+            if name in flapping or is_back_but_delayed:
                 word = "held down"
             before = self._link_states.get(name)
             self._link_states[name] = word
-            if before != word and (before is not None or word != "up"):
+            starts_up = before is None and word == "up"
+            if before != word and not starts_up:
                 self._emit(vrrp_events.LinkChanged(name, word, view.flaps))
             if not view.well:
                 self._unusable.add(name)
@@ -552,7 +504,7 @@ class InterfaceMonitor(Component):
         self._sockets.open_missing()
         if self._sockets.failures or self._vmacs.failed != failed:
             self._survey_now()
-        self._save_checksums()
+        self._recovery.save_new_checksums(self._spec.instances)
         self._vips.retry()
         self._vips.remove_strays({})
         with self._driver.turn() as later:
@@ -570,13 +522,13 @@ class InterfaceMonitor(Component):
     @override
     def close(self) -> None:
         """Remove static addresses and virtual devices, and close the connections to the kernel."""
-        if self._monitor is None and self._vips.left_behind:
-            self._sweep()
+        if self._monitor is None:
+            self._recovery.sweep()
         for timer in (self._hold_timer, self._loss_timer):
             if timer is not None:
                 timer.cancel()
         self._stop_listening()
-        self._saved.forget()
+        self._recovery.forget()
         self._vips.close()
         self._vmacs.close()
         self._client.close()
