@@ -11,7 +11,9 @@ from sim.election.story import simulate
 from support.versions import BEFORE_RESOURCE_TURNS, LAST_RELEASE
 
 from lvskeeper.core.resources.chain import FAILED_STOP_TIME, MARK_TIMEOUT, TURN_INTERVAL
-from lvskeeper.core.resources.resource import LONGEST_PAUSE, Action, Resource, ResourceSpec
+from lvskeeper.core.resources.resource import Resource
+from lvskeeper.core.resources.spec import LONGEST_PAUSE, ResourceSpec
+from lvskeeper.core.resources.states import Event
 
 FAILS, HANGS = (0.1, False), (inf, False)
 SERVICE, CLOUD = ("disk check stop", "program check stop"), ("address check",)
@@ -415,10 +417,10 @@ def test_a_stop_that_a_reload_adds_runs_on_the_backup():
 def test_checks_after_two_masters_do_not_count_against_a_service_that_warms_up():
     spec = ResourceSpec("a", has_check=True, has_stop=True, interval=10, timeout=30, attempts=3)
     resource = Resource(spec, 0)
-    resource.want(0, started=True)
+    resource.on(Event.WANTED, 0)
     for started, checked, failures in ((0, 1, 0), (2, 12, 1)):
-        resource.on_result(Action.START, started, ok=True)
-        resource.on_result(Action.CHECK, checked, ok=False)
+        resource.on(Event.START_SUCCEEDED, started)
+        resource.on(Event.CHECK_FAILED, checked)
         assert resource.failures == failures
 
 

@@ -1,223 +1,355 @@
-"""One resource: what is known of its state, and which command is due."""
+"""The state machine of one resource: which command is next, and when.
 
-from enum import Enum
+``on(event, now)`` is the only way to change the state. For each event and state, the table
+``TRANSITIONS`` at the end of the class names the handler and the states that may follow. An event
+changes nothing in a state that the table does not list for it. The manual's page on resources
+shows the table, with the docstrings of the handlers.
+
+A resource with a stop is a service on this machine. One without a stop is, for example, a cloud's
+address: it stays here until another director starts it.
+"""
+
+from collections.abc import Callable
 from math import inf
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
-from msgspec import Struct
+from lvskeeper.core.resources.counters import Crashes, Doubts, Failures
+from lvskeeper.core.resources.spec import FIRST_PAUSE, ResourceSpec, doubled, pause_after
+from lvskeeper.core.resources.states import PHASES, RESULTS, Action, Event, Phase, State
 
-FIRST_PAUSE, LONGEST_PAUSE = 1.0, 15.0
-"""Seconds between two attempts; the pause doubles with each failure."""
+AT_ONCE: Final = -inf
+"""The time of a command that goes before all commands that wait for a timer."""
 CHECK_DELAY: Final = 0.5
 """Seconds from a start to the first check, so that a program that exits at once does not pass."""
+CHECK_SLOWDOWN: Final = 20
+"""During the warm-up, the pause between two checks grows to its age divided by this."""
 RESTART_DELAY: Final = 300.0
 """Seconds after its warm-up until a resource that never works is restarted; it may only be slow."""
 PROBATION: Final = 6
 """Intervals after a start in which its end counts as a failed start, as in a crash loop."""
-MIN_CRASHES: Final = 3
-"""How many crashes of a program are a problem, if no :data:`QUIET_TIME` lies between them."""
-QUIET_TIME: Final = 1800.0
-"""Seconds without a crash after which the earlier crashes no longer count."""
 
-
-def doubled(seconds: float, times: int) -> float:
-    """Return *seconds*, doubled so many *times* but five at most."""
-    return seconds * 2.0 ** min(times, 5)
-
-
-def pause_after(failures: int) -> float:
-    """Return the seconds until the next attempt."""
-    return min(doubled(FIRST_PAUSE, failures - 1), LONGEST_PAUSE)
+_ALL: Final = set(State)
+_OFF: Final = {State.STOPPING, State.STOPPED}
+_NOT_WORKING_YET: Final = {state for state in State if PHASES[state] is Phase.STARTING}
+_WORKING: Final = {State.STARTED, State.STABLE}
+_RECHECKING: Final = {State.RECHECKING_STARTED, State.RECHECKING_STABLE}
+_NOT_BEGUN: Final = _ALL - {State.AWAITING_CHECK} - _WORKING - _RECHECKING
+_PAUSING: Final = {State.RETRYING, State.STOPPING}
+"""The states with a pause after a failed command, which a doubt does not shorten."""
 
 
 @final
-class Action(Enum):
-    """A command of a resource."""
+class Transition(NamedTuple):
+    """One row of the table: in these *states*, the *event* calls the *handler*."""
 
-    START = "start"
-    CHECK = "check"
-    STOP = "stop"
-
-
-@final
-class Phase(Enum):
-    """What this director knows of a resource."""
-
-    UNKNOWN = "unknown"
-    """An earlier process may have started it."""
-    STARTING = "starting"
-    STARTED = "started"
-    """It works: its start has succeeded, and then its check, if it has one."""
-    STOPPING = "stopping"
-    STOPPED = "stopped"
+    event: Event
+    states: set[State]
+    handler: Callable[["Resource", float], None]
+    to: set[State]
+    """The other states that may follow. The handler may also leave the state as it is."""
 
 
-@final
-class ResourceSpec(Struct, frozen=True):
-    """A ``vrrp_resource`` without its commands. Times are in seconds."""
-
-    name: str
-    has_check: bool
-    has_stop: bool
-    interval: float
-    timeout: float
-    attempts: int
-    warmup: float = 0.0
-    """How long checks may fail after a start. With 0, nothing waits for the first check."""
-
-    @property
-    def time_to_give_way(self) -> float:
-        """How long a master keeps the role after the resource has ended for good."""
-        starts = sum(map(pause_after, range(1, self.attempts)))
-        checks = self.interval + (self.warmup or self.attempts * self.interval)
-        return max(starts, checks + self.has_stop * FIRST_PAUSE) if self.has_check else starts
+def _row(
+    event: Event, states: set[State], handler: Callable[["Resource", float], None], *to: State
+) -> Transition:
+    return Transition(event, states, handler, set(to))
 
 
 @final
 class Resource:
-    """The state of one resource."""
+    """One resource. Its attributes are only for reading."""
 
     def __init__(self, spec: ResourceSpec, now: float) -> None:
-        self.spec, self.phase, self.since = spec, Phase.UNKNOWN, now
-        self.due, self._next, self._first_start = -inf, Action.CHECK, inf
-        self.failures = 0
-        """In a row. A warm-up that ends in vain uses up all attempts."""
-        self.is_retired = False
-        """Whether a reload has removed it, so that it only needs to stop."""
-        self.is_stable = False
-        """Whether it still works a whole interval after its start."""
-        self._is_doubted = self._is_left = self._is_suspect = self._is_new = False
-        self._ended_at = self._doubted_at = self._started_at = -inf
-        self._doubts = 0
-        """How many commands in a row were due because of :meth:`verify`."""
-        self._crashes, self._quiet_at = 0, -inf
+        self.spec = spec
+        self.state = State.UNKNOWN
+        self.since = now
+        """When its :attr:`phase` began."""
+        self.due: float | None = AT_ONCE
+        """When its next command may run; ``None`` if it needs no further one."""
+        self._last_result_at = now
+        self._last_start_at: float | None = None
+        """When its start last succeeded, if it has a check."""
+        self._warm_up_began: float | None = None
+        """The first of the starts that no passed check has followed yet."""
+        self._failures = Failures()
+        self._crashes = Crashes()
+        self._doubts: Final = Doubts()
+
+    # -- what it knows
+
+    @property
+    def phase(self) -> Phase:
+        """The summary of its state."""
+        return PHASES[self.state]
+
+    @property
+    def failures(self) -> int:
+        """How many attempts have failed in a row."""
+        return self._failures.count
+
+    @property
+    def is_stable(self) -> bool:
+        """Whether it has proved that it works."""
+        return self.state in {State.STABLE, State.RECHECKING_STABLE}
 
     @property
     def may_run(self) -> bool:
         """Whether its stop has still to succeed."""
-        return self.spec.has_stop and self.phase is not Phase.STOPPED
+        return self.spec.has_stop and self.state is not State.STOPPED
 
     @property
     def has_begun(self) -> bool:
         """Whether its last start has succeeded, so that it works or waits for a check."""
-        return self.phase in {Phase.STARTING, Phase.STARTED} and self._next is Action.CHECK
+        return self.state is State.AWAITING_CHECK or self.phase is Phase.STARTED
 
     @property
     def is_warming(self) -> bool:
-        """Whether it has not passed its check yet, and still has time for that."""
-        return 0 <= self._ended_at - self._first_start < self.spec.warmup
+        """Whether it has not passed its check yet, and had time left at its last result."""
+        if self._warm_up_began is None:
+            return False
+        return self._last_result_at - self._warm_up_began < self.spec.warmup
 
     @property
     def action_as_master(self) -> Action:
-        """What a master does with it when it is due."""
-        exists = self.spec.has_check if self._next is Action.CHECK else self.spec.has_stop
-        return self._next if exists else Action.START
+        """The command that a master runs next. The start stands in for a missing command."""
+        if self.state is State.RESTARTING and self.spec.has_stop:
+            return Action.STOP
+        may_work = self.has_begun or self.state is State.UNKNOWN
+        if may_work and self.spec.has_check:
+            return Action.CHECK
+        return Action.START
 
     def repeated_crashes(self, now: float) -> int:
         """Return how often its program has lately stopped working, or 0 if that is no problem."""
-        return self._crashes if self._crashes >= MIN_CRASHES and now < self._quiet_at else 0
+        return self._crashes.repeated(now)
 
-    def want(self, now: float, *, started: bool) -> None:
-        """Note which state it must reach."""
-        if started and self.phase in {Phase.STOPPING, Phase.STOPPED}:
-            self._begin(Phase.STARTING, now)
-        elif not started and self.phase not in {Phase.STOPPING, Phase.STOPPED}:
-            self._begin(Phase.STOPPING, now)
-        if self.phase is Phase.STOPPING and not self.spec.has_stop:
-            self._enter(Phase.STOPPED, now)
+    # -- inputs
 
-    def _begin(self, phase: Phase, now: float) -> None:
-        self._enter(phase, now)
-        self.failures, self._first_start, self._is_new = 0, inf, False
-        self._quiet_at = -inf
+    def reconfigure(self, spec: ResourceSpec) -> None:
+        """Use the settings of a reload from the next event on."""
+        self.spec = spec
 
-    def verify(self, now: float) -> None:
-        """Make its check due, or its start if it has no check."""
-        if now - self._doubted_at > LONGEST_PAUSE:
-            self._doubts = 0
-        self._is_doubted, self._doubted_at = True, now
-        if self.has_begun or self._is_left:
-            # The pause grows, so that two lasting masters do not use up the quota of an API.
-            self.due = min(self.due, self._ended_at + pause_after(max(1, self._doubts - 2)))
+    def on(self, event: Event, now: float) -> None:
+        """Handle an *event*."""
+        if (transition := _BY_EVENT_AND_STATE.get((event, self.state))) is None:
+            return
+        if event not in RESULTS:
+            transition.handler(self, now)
+            return
+        self._last_result_at = now
+        transition.handler(self, now)
+        if self._doubts.is_open:  # it came while the command ran, so the result may be outdated
+            self.on(Event.DOUBTED, now)
 
-    def repeat_stop(self) -> None:
-        """Make its stop due again, because that command has changed."""
-        if self.phase is Phase.STOPPED:
-            self.phase = Phase.UNKNOWN
+    # -- handlers: the role
 
-    def on_begin(self) -> None:
-        """Note that a command begins, which makes up for each earlier :meth:`verify`."""
-        self._doubts += self._is_doubted
-        self._is_doubted = self._is_left = False
+    def _begin_to_start(self, now: float) -> None:
+        """Forget the earlier failures, and start it."""
+        self._forget_attempts()
+        self._enter(State.STARTING, now)
 
-    def on_result(self, action: Action, now: float, *, ok: bool) -> None:
-        """Note how a command has ended."""
-        self._ended_at = now
-        if action is Action.STOP and self.phase is Phase.STARTING:
-            if now - self.since >= self.spec.timeout:  # its start would hang too
-                self.failures = max(self.failures, self.spec.attempts)
-            self._enter(Phase.STARTING, now)
-        elif not ok and action is Action.CHECK:
-            self._on_failed_check(now)
-        elif not ok:
-            self._enter(Phase.STOPPING if action is Action.STOP else Phase.STARTING, now)
-            self.failures += 1
-            self.due = now + pause_after(self.failures)
-        elif action is Action.STOP:
-            self._begin(Phase.STOPPED, now)
-        elif action is Action.START and self.spec.has_check:
-            self._started_at, self._first_start = now, min(self._first_start, now)
-            self._wait_for_check(now)
+    def _begin_to_stop(self, now: float) -> None:
+        """Stop it. Without a stop command, it counts as stopped at once."""
+        self._forget_attempts()
+        self._enter(State.STOPPING, now)
+        self._skip_missing_stop(now)
+
+    def _skip_missing_stop(self, now: float) -> None:
+        """Count it as stopped if it has no stop command."""
+        if not self.spec.has_stop:
+            self._enter(State.STOPPED, now)
+
+    # -- handlers: the start
+
+    def _on_start_succeeded(self, now: float) -> None:
+        """Wait for a check. Without a check, it is stable at once."""
+        if not self.spec.has_check:
+            self._on_working(now)
+            return
+        self._last_start_at = now
+        if self._warm_up_began is None:
+            self._warm_up_began = now
+        self._await_check(now)
+
+    def _on_start_failed(self, now: float) -> None:
+        """Count a failure, and start it again after a pause."""
+        self._retry(State.RETRYING, now)
+
+    # -- handlers: the check
+
+    def _on_working(self, now: float) -> None:
+        """Count it as stable; with a warm-up, only from an interval after the start on."""
+        spec = self.spec
+        self._warm_up_began = None
+        has_warm_up = spec.warmup > 0
+        is_on_probation = has_warm_up and self._was_started_within(PROBATION, now)
+        self._failures.on_working(is_on_probation=is_on_probation)
+        if has_warm_up and self._was_started_within(1, now):
+            self._enter(State.STARTED, now, due=self._end_of_first_interval())
+        elif spec.has_check:
+            self._enter(State.STABLE, now, due=now + spec.interval)
         else:
-            self._on_success(now)
-        if self._is_doubted:
-            self.verify(now)
+            self._enter(State.STABLE, now, due=None)
 
-    def _wait_for_check(self, now: float) -> None:
-        self._enter(Phase.STARTING, now, Action.CHECK)
-        self.due, age = self._started_at + self.spec.interval, now - self._first_start
+    def _on_first_failed_check(self, now: float) -> None:
+        """Check again in a second. Without a stop command, start it again at once."""
+        if not self.spec.has_stop:
+            self._on_stopped_working(now)
+        elif self.state is State.STABLE:  # one lost probe must not stop a service
+            self._enter(State.RECHECKING_STABLE, now, due=now + FIRST_PAUSE)
+        else:
+            self._enter(State.RECHECKING_STARTED, now, due=now + FIRST_PAUSE)
+
+    def _on_stopped_working(self, now: float) -> None:
+        """Stop and start it. Count a failure if it has worked only briefly."""
+        self._failures.on_stopped_working()
+        if self.spec.has_stop:  # a cloud's address does not crash: another master takes it
+            self._crashes.add(now)
+        self._enter(State.RESTARTING, now)
+
+    def _on_not_working_yet(self, now: float) -> None:
+        """Go on checking, and start it once an interval. Count failures after the warm-up."""
+        if not self.is_warming:
+            self._on_failed_warm_up(now)
+        elif self._was_started_within(1, now):
+            self._await_check(now)
+        else:
+            self._enter(State.STARTING, now)
+
+    def _on_failed_warm_up(self, now: float) -> None:
+        """Count the failure and start it again; stop it first if it has failed for long."""
+        spec = self.spec
+        if spec.warmup > 0:
+            self._failures.add()
+            self._failures.use_up(spec.attempts)
+        elif not self._was_started_within(1, now):  # an early check, after a doubt, is too soon
+            self._failures.add()
+        if self._warm_up_age(now) >= spec.warmup + RESTART_DELAY:
+            self._warm_up_began = None
+            self._enter(State.RESTARTING, now)
+        else:
+            self._enter(State.STARTING, now)
+
+    def _on_not_running(self, now: float) -> None:
+        """Start it without counting a failure, because no start came before this check."""
+        self._enter(State.STARTING, now)
+
+    # -- handlers: the stop
+
+    def _on_stopped_for_restart(self, now: float) -> None:
+        """Start it. If the stop took its whole timeout, use up the attempts."""
+        has_timed_out = now - self.since >= self.spec.timeout
+        if has_timed_out:  # its start would hang too
+            self._failures.use_up(self.spec.attempts)
+        self._enter(State.STARTING, now)
+
+    def _on_stop_succeeded(self, now: float) -> None:
+        """Forget the earlier failures."""
+        self._forget_attempts()
+        self._enter(State.STOPPED, now)
+
+    def _on_stop_failed(self, now: float) -> None:
+        """Stop it again after a pause."""
+        self._retry(State.STOPPING, now)
+
+    def _on_stop_changed(self, _now: float) -> None:
+        """Assume that it may run, so that a backup runs the new stop."""
+        self.state = State.STOP_OUTDATED  # `since` stays, because nothing has run
+
+    def _end_pause(self, _now: float) -> None:
+        self.due = AT_ONCE
+
+    # -- handlers: other masters
+
+    def _note_doubt(self, now: float) -> None:
+        self._doubts.add(now)
+
+    def _verify_soon(self, now: float) -> None:
+        """Run the next command early: the check, or the start if it has no check."""
+        self._doubts.add(now)
+        soon = self._last_result_at + self._doubts.pause
+        if self.due is None or soon < self.due:
+            self.due = soon
+
+    def _answer_doubts(self, _now: float) -> None:
+        self._doubts.on_command()
+
+    def _leave_to_rival(self, now: float) -> None:
+        """Claim an address ever less often, once the attempts are used up."""
+        excess = self.failures - self.spec.attempts
+        if excess > 0 and not self.spec.has_stop:
+            self.due = now + doubled(self.spec.interval, excess)
+
+    # -- what the handlers share
+
+    def _enter(self, state: State, now: float, due: float | None = AT_ONCE) -> None:
+        if PHASES[state] is not self.phase:
+            self.since = now
+        self.state = state
+        self.due = due
+
+    def _retry(self, state: State, now: float) -> None:
+        self._failures.add()
+        self._enter(state, now, due=now + pause_after(self.failures))
+
+    def _await_check(self, now: float) -> None:
+        due = self._end_of_first_interval()
         if self.is_warming:
-            self.due = min(self.due, now + max(CHECK_DELAY, age / 20))
+            pause = max(CHECK_DELAY, self._warm_up_age(now) / CHECK_SLOWDOWN)
+            due = min(due, now + pause)
+        self._enter(State.AWAITING_CHECK, now, due)
 
-    def _on_success(self, now: float) -> None:
-        self._enter(Phase.STARTED, now, Action.CHECK)
-        spec, was_new = self.spec, self._is_new
-        self._is_new = spec.warmup > 0 and now < self._started_at + PROBATION * spec.interval
-        self.due, self._first_start = self._started_at + spec.interval, inf
-        if now >= self.due or not spec.warmup:
-            self.is_stable, self.due = True, now + spec.interval if spec.has_check else inf
-        if not (was_new and self._is_new):  # in a crash loop, each run begins well
-            self.failures = 0
+    def _forget_attempts(self) -> None:
+        self._failures = Failures()
+        self._crashes = Crashes()
+        self._warm_up_began = None
 
-    def _on_failed_check(self, now: float) -> None:
-        spec, age = self.spec, now - self._first_start
-        is_late = now >= self._started_at + spec.interval
-        if self.phase is Phase.STARTED:
-            if spec.has_stop and not self._is_suspect:  # one lost probe must not stop a service
-                self._is_suspect, self.due = True, now + FIRST_PAUSE
-                return
-            self.failures += self._is_new
-            if spec.has_stop:  # a cloud's address does not crash: another master takes it
-                self._crashes = self._crashes + 1 if now < self._quiet_at else 1
-                self._quiet_at = now + QUIET_TIME
-            self._enter(Phase.STARTING, now, Action.STOP)
-        elif age < spec.warmup and not is_late:
-            self._wait_for_check(now)
-        else:
-            self._enter(Phase.STARTING, now)
-            if age >= spec.warmup > 0:
-                self.failures = max(self.failures + 1, spec.attempts)
-            elif age >= spec.warmup:
-                self.failures += is_late
-            if age >= spec.warmup + RESTART_DELAY:
-                self._next, self._first_start = Action.STOP, inf
+    def _was_started_within(self, intervals: int, now: float) -> bool:
+        if self._last_start_at is None:
+            return False
+        return now < self._last_start_at + intervals * self.spec.interval
 
-    def leave_to_rival(self, now: float) -> None:
-        """Delay the start after a failed check, if an unheard master may take it away each time."""
-        if (excess := self.failures - self.spec.attempts) > 0 and not self.spec.has_stop:
-            self.due, self._is_left = now + doubled(self.spec.interval, excess), True
+    def _end_of_first_interval(self) -> float:
+        assert self._last_start_at is not None
+        return self._last_start_at + self.spec.interval
 
-    def _enter(self, phase: Phase, now: float, then: Action = Action.START) -> None:
-        self._next, self.due, self.is_stable, self._is_suspect = then, -inf, False, False
-        if phase is not self.phase:
-            self.phase, self.since = phase, now
+    def _warm_up_age(self, now: float) -> float:
+        assert self._warm_up_began is not None
+        return now - self._warm_up_began
+
+    # -- the table. A result can arrive in any state: the role can change while the command runs.
+
+    TRANSITIONS: Final = (
+        _row(Event.WANTED, _OFF, _begin_to_start, State.STARTING),
+        _row(Event.UNWANTED, _ALL - _OFF, _begin_to_stop, State.STOPPING, State.STOPPED),
+        _row(Event.UNWANTED, {State.STOPPING}, _skip_missing_stop, State.STOPPED),
+        # The start
+        _row(Event.START_SUCCEEDED, _ALL, _on_start_succeeded, State.AWAITING_CHECK, *_WORKING),
+        _row(Event.START_FAILED, _ALL, _on_start_failed, State.RETRYING),
+        # The check
+        _row(Event.CHECK_PASSED, _ALL, _on_working, *_WORKING),
+        _row(Event.CHECK_FAILED, _NOT_BEGUN, _on_not_running, State.STARTING),
+        _row(Event.CHECK_FAILED, {State.AWAITING_CHECK}, _on_not_working_yet,
+             State.STARTING, State.RESTARTING),
+        _row(Event.CHECK_FAILED, _WORKING, _on_first_failed_check, *_RECHECKING, State.RESTARTING),
+        _row(Event.CHECK_FAILED, _RECHECKING, _on_stopped_working, State.RESTARTING),
+        # The stop
+        _row(Event.STOP_SUCCEEDED, _NOT_WORKING_YET, _on_stopped_for_restart, State.STARTING),
+        _row(Event.STOP_SUCCEEDED, _ALL - _NOT_WORKING_YET, _on_stop_succeeded, State.STOPPED),
+        _row(Event.STOP_FAILED, _NOT_WORKING_YET, _on_stopped_for_restart, State.STARTING),
+        _row(Event.STOP_FAILED, _ALL - _NOT_WORKING_YET, _on_stop_failed, State.STOPPING),
+        _row(Event.STOP_CHANGED, {State.STOPPED}, _on_stop_changed, State.STOP_OUTDATED),
+        # These change only when the next command is due.
+        _row(Event.DOUBTED, _ALL - _PAUSING, _verify_soon),
+        _row(Event.DOUBTED, _PAUSING, _note_doubt),
+        _row(Event.COMMAND_BEGAN, _ALL, _answer_doubts),
+        _row(Event.RIVAL_SUSPECTED, _NOT_WORKING_YET, _leave_to_rival),
+        _row(Event.DAEMON_STOPS, {State.STOPPING}, _end_pause),
+    )  # fmt: skip
+
+
+_BY_EVENT_AND_STATE: Final = {
+    (transition.event, state): transition
+    for transition in Resource.TRANSITIONS
+    for state in transition.states
+}

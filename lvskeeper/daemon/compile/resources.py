@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.vrrp import VrrpResource
 from lvskeeper.config.model.vrrp_config import VrrpConfig
-from lvskeeper.core.resources.resource import ResourceSpec
+from lvskeeper.core.resources.spec import ResourceSpec
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.compile.notify import script
 from lvskeeper.daemon.specs.router import ResourceConfig, TrackedCheck

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-from math import inf
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -10,7 +9,9 @@ from msgspec.structs import replace
 from lvskeeper.core.election.fitness import Health
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL
 from lvskeeper.core.resources.chain import Chain, Mark, Peer, Role, Step
-from lvskeeper.core.resources.resource import FIRST_PAUSE, Action, Phase, Resource
+from lvskeeper.core.resources.resource import Resource
+from lvskeeper.core.resources.spec import FIRST_PAUSE
+from lvskeeper.core.resources.states import Action, Event, Phase
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.order import Condition
@@ -37,7 +38,10 @@ class _Unit:
     def __init__(self, chain: Chain) -> None:
         self.chain: Final = chain
         self.fault: Fault | None = None
-        self.queried_at = self.blocked_until = -inf
+        self.queried_at: float | None = None
+        """When the peers were last asked, in this role."""
+        self.blocked_until: float | None = None
+        """The end of the pause after the script host has failed."""
 
 
 @final
@@ -62,33 +66,34 @@ class Resources(Component):
 
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
-        self._spec, now = spec, self._loop.time()
+        self._spec = spec
+        now = self._loop.time()
         old = {found.spec.name: found for found in self._configs}
         homes = {found: key for key, unit in self._units.items() for found in unit.chain.resources}
-        chains: dict[InstanceKey, list[Resource]] = {key: [] for key in self._units}
-        changed = set()
+        wanted: dict[InstanceKey, list[Resource]] = {key: [] for key in self._units}
+        changed: set[str] = set()
         for config in spec.resources:
             found = old.pop(config.spec.name, None) or Resource(config.spec, now)
-            if (known := self._configs.get(found, config)).stop != config.stop:
-                found.repeat_stop()
+            known = self._configs.get(found, config)
+            if known.stop != config.stop:
+                found.on(Event.STOP_CHANGED, now)
             if known != config:
-                found.verify(now)
+                found.on(Event.DOUBTED, now)
                 changed.add(config.spec.name)
-            found.spec, found.is_retired, self._configs[found] = config.spec, False, config
-            chains.setdefault(config.holder, []).append(found)
+            found.reconfigure(config.spec)
+            self._configs[found] = config
+            wanted.setdefault(config.holder, []).append(found)
+        removed: dict[InstanceKey, list[Resource]] = {key: [] for key in wanted}
         for found in old.values():
-            found.is_retired = True
             if found in homes:
-                chains[homes[found]].append(found)
-            else:
+                removed[homes[found]].append(found)
+            else:  # an earlier reload has removed it, and it has stopped
                 del self._configs[found]
                 self._failures.pop(found, None)
-        for key, resources in chains.items():
+        for key, resources in wanted.items():
             has_served = before is not None and key in before.held
             unit = self._units.setdefault(key, _Unit(Chain(now, has_served=has_served)))
-            unit.chain.resources = resources
-            if unit.chain.culprit in changed:
-                unit.chain.mark = Mark.NONE
+            unit.chain.reconfigure(resources, removed[key], changed)
             if (machine := self._instances.machines.get(key)) and unit.fault not in machine.faults:
                 unit.fault = None  # the reload has replaced the instance
         if self._units:
@@ -115,31 +120,39 @@ class Resources(Component):
     def _review(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        now, due = self._loop.time(), inf
+        now = self._loop.time()
+        reviews: list[float] = []
         for key, unit in list(self._units.items()):
-            if (role := self._role(key, now)) is not unit.chain.role:
-                unit.queried_at = -inf
-            if (machine := self._instances.machines.get(key)) is not None:
-                health = Health.of(self._instances.core.unit(key), ignored=FaultKind.RESOURCE)
-                unit.chain.preempts = machine.spec.preempts
-                unit.chain.own = Condition(
-                    priority=machine.tracking.priority.total,
-                    able=machine.state is not State.FAULT,
-                    impaired=health.impaired,
-                    lowered=health.lowered,
-                )
-            unit.chain.follow(role, self._peers(key, now), now)
-            for found in unit.chain.resources:
-                if found.phase is Phase.STOPPED and not _gave_way(found, unit.chain):
-                    self._failures.pop(found, None)
-            if key in self._instances.machines and not self._is_closed:
-                self._inform_election(key, unit)
-            due = min(due, self._go_on(unit, now), now + QUESTION_INTERVAL)
+            self._update(key, unit, now)
+            reviews.append(now + QUESTION_INTERVAL)
+            if (due := self._go_on(unit, now)) is not None:
+                reviews.append(due)
             if not unit.chain.resources:
                 del self._units[key]
         self._changed.set()
-        if due < inf:
-            self._timer = self._loop.call_at(due, self._review)
+        if reviews:
+            self._timer = self._loop.call_at(min(reviews), self._review)
+
+    def _update(self, key: InstanceKey, unit: _Unit, now: float) -> None:
+        """Give the chain what the election knows, and the election what the chain knows."""
+        chain = unit.chain
+        if (role := self._role(key, now)) is not chain.role:
+            unit.queried_at = None
+        if (machine := self._instances.machines.get(key)) is not None:
+            health = Health.of(self._instances.core.unit(key), ignored=FaultKind.RESOURCE)
+            condition = Condition(
+                priority=machine.tracking.priority.total,
+                able=machine.state is not State.FAULT,
+                impaired=health.impaired,
+                lowered=health.lowered,
+            )
+            chain.on_own_condition(condition, preempts=machine.spec.preempts)
+        chain.follow(role, self._peers(key, now), now)
+        for found in chain.resources:
+            if found.phase is Phase.STOPPED and not _gave_way(found, chain):
+                self._failures.pop(found, None)
+        if machine is not None and not self._is_closed:
+            self._inform_election(key, unit)
 
     def _role(self, key: InstanceKey, now: float) -> Role:
         if self._stops_until is not None or key not in self._instances.machines:
@@ -181,28 +194,29 @@ class Resources(Component):
                 self._driver.event(key, ev.Faulted(unit.fault), now)
             if old and old != unit.fault:
                 self._driver.event(key, ev.Healed(old), now)
-            if now - unit.queried_at >= 0.9 * QUESTION_INTERVAL:
+            if unit.queried_at is None or now - unit.queried_at >= 0.9 * QUESTION_INTERVAL:
                 unit.queried_at = now
                 self._driver.execute(self._election.query([key], now, old_too=False), now)
 
-    def _go_on(self, unit: _Unit, now: float) -> float:
-        """Begin the next command if it is due; return when to look again."""
+    def _go_on(self, unit: _Unit, now: float) -> float | None:
+        """Begin the next command if it is due. If it is due later, return when."""
         chain = unit.chain
         for found in chain.resources:
             if found in self._running:
                 running, ended, _ = self._running[found]
                 if chain.is_outdated(running):
                     ended.set()
-                return inf
+                return None
         if (step := chain.next_step()) is None:
-            return inf
-        if (due := max(step.due, unit.blocked_until)) > now:
+            return None
+        due = step.due if unit.blocked_until is None else max(step.due, unit.blocked_until)
+        if due > now:
             return due
         ended = asyncio.Event()
-        step.resource.on_begin()
+        chain.on_begin(step, now)
         task = self._loop.create_task(self._run(unit, step, ended))
         self._running[step.resource] = step, ended, task
-        return inf
+        return None
 
     async def _run(self, unit: _Unit, step: Step, ended: asyncio.Event) -> None:
         found, action, config = step.resource, step.action, self._configs[step.resource]
@@ -221,7 +235,7 @@ class Resources(Component):
         is_lost = ended.is_set() or (result.host and result.begun)
         is_expected = action is Action.CHECK and found.phase is Phase.UNKNOWN
         ok = outcome.ok and not outcome.timed_out
-        unit.blocked_until = now + FIRST_PAUSE if result.host else -inf
+        unit.blocked_until = now + FIRST_PAUSE if result.host else None
         earlier_crashes = found.repeated_crashes(now)
         unit.chain.on_end(step, now, ok=None if is_lost else ok)
         if ok and not is_lost:
@@ -239,12 +253,15 @@ class Resources(Component):
 
     def _report_success(self, step: Step, before: Phase, outcome: ScriptOutcome) -> None:
         found, took = step.resource, format_duration(outcome.seconds)
-        has_warmed_up = before is Phase.STARTING and found.phase is Phase.STARTED
+        if found.spec.warmup:
+            has_started = before is Phase.STARTING and found.phase is Phase.STARTED
+        else:
+            has_started = step.action is Action.START
         if step.action is Action.STOP:
             self._emit(events.ResourceStopped(found.spec.name, took))
         elif before is Phase.UNKNOWN:
             self._emit(events.ResourceStarted(found.spec.name, step.action.value, took))
-        elif has_warmed_up if found.spec.warmup else step.action is Action.START:
+        elif has_started:
             self._emit(events.ResourceStarted(found.spec.name, Action.START.value, took))
 
     async def _probe(
@@ -277,16 +294,21 @@ class Resources(Component):
     def _view(self, found: Resource, chain: Chain, now: float) -> ResourceView:
         action, outcome = self._failures.get(found, (None, None))
         probe = self._configs[found].vrrp_check if action is Action.CHECK else None
-        keyword = action and action.value + "_command" * (probe is None)
+        failure = ""
+        if action is not None and outcome is not None:
+            keyword = f"{action.value}_command" if probe is None else action.value
+            failure = f"{keyword}: {how_it_failed(outcome)}"
+        waits_until = chain.waits_until()
+        is_waiting = waits_until is not None and waits_until > now
         is_unchecked = found.phase is Phase.STARTING and action is Action.CHECK
         return ResourceView(
             found.spec.name,
             found.phase.value,
             max(0.0, now - found.since),
             found.failures,
-            f"{keyword}: {how_it_failed(outcome)}" if outcome else "",
+            failure,
             outcome.output.strip() if outcome else "",
-            waits_for_peer=found.phase is Phase.STARTING and chain.waits_until() > now,
+            waits_for_peer=found.phase is Phase.STARTING and is_waiting,
             is_overdue=is_unchecked and now - found.since > found.spec.interval,
             gave_way=_gave_way(found, chain),
             diagnosis=self._checks.diagnoses.get(probe.name) if probe else None,
@@ -318,9 +340,10 @@ class Resources(Component):
         """Try each stop once more; a failure must not keep the addresses here."""
         if not self._units:
             return
-        self._stops_until = self._loop.time() + self._spec.stop_time
-        for found in self._configs:
-            found.due = -inf
+        now = self._loop.time()
+        self._stops_until = now + self._spec.stop_time
+        for unit in self._units.values():
+            unit.chain.on_daemon_stop(now)
         self._review()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout_at(self._stops_until):

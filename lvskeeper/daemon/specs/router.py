@@ -10,7 +10,7 @@ from typing import final
 from msgspec import Struct, field
 
 from lvskeeper.core.health.spec import CheckSpec
-from lvskeeper.core.resources.resource import ResourceSpec
+from lvskeeper.core.resources.spec import ResourceSpec
 from lvskeeper.core.vrrp.links.spec import WatchSpec
 from lvskeeper.core.vrrp.spec import GroupSpec, InstanceSpec
 from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec

@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import Phase as ProbePhase
-from lvskeeper.core.resources.resource import Phase
+from lvskeeper.core.resources.states import Phase
 from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind

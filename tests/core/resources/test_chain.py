@@ -1,14 +1,12 @@
 """The order of the commands, what the peers learn, and how long a failed start counts."""
 
-from math import inf
-
 import pytest
 from msgspec.structs import replace
 from support.vrrp.machine_shorthand import HIGH, LOW
 from support.vrrp.resource_specs import ADDRESS, DISK, PLAIN, SERVICE
 
 from lvskeeper.core.resources.chain import Chain, Mark, Peer, Role
-from lvskeeper.core.resources.resource import Resource
+from lvskeeper.core.resources.resource import AT_ONCE, Resource
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.wire.readiness import Resources
 
@@ -35,10 +33,10 @@ BACKUP = peer()
 class Director:
     """A backup with priority 100 that has stopped its resources. Commands take no time."""
 
-    def __init__(self, *specs, **own):
+    def __init__(self, *specs, preempts=True, **own):
         self.now, self.chain = BEGIN, Chain(BEGIN, has_served=False)
-        self.chain.resources = [Resource(spec, BEGIN) for spec in specs]
-        self.chain.own, self.chain.preempts = Condition(priority=100, **own), True
+        self.chain.reconfigure([Resource(spec, BEGIN) for spec in specs], [], ())
+        self.chain.on_own_condition(Condition(priority=100, **own), preempts=preempts)
         self.run(Role.OTHER)
 
     def follow(self, role, other):
@@ -56,8 +54,13 @@ class Director:
                 return done
             self.now = max(self.now, step.due)
             done.append(f"{step.action.value} {step.resource.spec.name}")
-            step.resource.on_begin()
+            self.chain.on_begin(step, self.now)
             self.chain.on_end(step, self.now, ok=not done[-1].startswith(failing))
+
+    def remove(self, index):
+        wanted = self.chain.resources
+        removed = wanted.pop(index)
+        self.chain.reconfigure(wanted, [removed], ())
 
     def fail(self, times=1):
         for _ in range(times):
@@ -130,7 +133,7 @@ def test_a_removed_resource_stops_and_is_awaited_only_until_that_fails(role):
     one = Director(PLAIN, DISK)
     one.run(Role.MASTER)
     assert one.chain.next_step() is None
-    one.chain.resources[1].is_retired = True
+    one.remove(1)
     assert (one.says.occupied, len(one.says.names)) == (True, 1)
     assert one.run(role, failing="stop") == ["stop disk"]
     assert (one.says.may_run, one.says.occupied) == (True, False)
@@ -154,12 +157,12 @@ def test_the_peer_waits_briefly_for_the_stop_of_a_director_that_has_failed(own, 
 
 
 @pytest.mark.parametrize(
-    ("other", "wait"), [(peer(), -inf), (None, 0.2), (peer(occupied=True), 2.5)]
+    ("other", "wait"), [(peer(), AT_ONCE), (None, 0.2), (peer(occupied=True), 2.5)]
 )
 def test_a_start_waits_for_the_first_answer_and_for_the_stop_of_a_living_peer(other, wait):
     one = Director(DISK)
     one.follow(Role.OTHER, other)
-    assert one.chain.waits_until() == -inf
+    assert one.chain.waits_until() is None
     one.follow(Role.MASTER, other)
     assert one.chain.next_step().due == BEGIN + wait
 
@@ -169,6 +172,7 @@ def test_a_new_start_on_the_peer_causes_one_check_that_waits_for_no_stop():
     one.run(Role.MASTER, 11)
     assert one.run(Role.MASTER, 1, peer(starts=1, occupied=True)) == ["check service"]
     assert one.run(Role.MASTER, 5, peer(starts=1)) == []
+    assert one.run(Role.MASTER, 2, peer(starts=0)) == []  # its daemon has restarted
 
 
 def test_a_director_that_is_master_again_claims_its_address_again():
@@ -262,9 +266,25 @@ def test_a_director_without_a_failure_has_no_mark():
     assert one.chain.mark is Mark.NONE
 
 
+@pytest.mark.parametrize(("changed", "mark"), [("plain", Mark.NONE), ("disk", Mark.IMPAIRED)])
+def test_a_reload_that_changes_the_resource_ends_its_mark(changed, mark):
+    one = Director(PLAIN, DISK).fail()
+    one.chain.reconfigure(one.chain.resources, [], {changed})
+    assert one.chain.mark is mark
+
+
+def test_the_stop_of_the_daemon_ends_the_pause_after_a_failed_stop():
+    one = Director(DISK)
+    one.run(Role.MASTER)
+    one.run(Role.OTHER, failing="stop")
+    assert one.run(Role.OTHER) == []
+    one.chain.on_daemon_stop(one.now)
+    assert one.run(Role.OTHER) == ["stop disk"]
+
+
 def test_a_reload_that_removes_the_resource_ends_its_mark():
     one = Director(PLAIN, DISK).fail()
-    one.chain.resources[0].is_retired = True
+    one.remove(0)
     assert one.marks(fails(), 0) == "none"
 
 
@@ -286,8 +306,7 @@ def test_a_mark_expires_late_if_that_takes_the_role_from_a_master_that_works(mas
 
 
 def test_with_nopreempt_the_mark_of_the_higher_priority_expires_soon():
-    one = Director(SERVICE).fail()
-    one.chain.preempts = False
+    one = Director(SERVICE, preempts=False).fail()
     assert one.marks(serves(priority=90), 46) == "none"
 
 
@@ -337,7 +356,6 @@ def test_while_the_api_is_down_the_last_caller_keeps_the_role_unless_it_fails(ma
     [(5, True, 110, True), (0, True, 110, False), (5, False, 110, False), (5, True, 90, False)],
 )
 def test_a_lost_weight_counts_only_if_it_would_move_the_role(lowered, preempts, priority, is_unfit):
-    one = Director(ADDRESS, lowered=lowered)
-    one.chain.preempts = preempts
+    one = Director(ADDRESS, lowered=lowered, preempts=preempts)
     one.run(Role.MASTER, 0, peer(priority=priority))
     assert one.says.unfit is is_unfit

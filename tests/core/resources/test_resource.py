@@ -1,12 +1,11 @@
 """When a resource works, and which command follows which result."""
 
-from math import inf
-
 import pytest
 from msgspec.structs import replace
 from support.vrrp.resource_specs import ADDRESS, PLAIN, SERVICE
 
-from lvskeeper.core.resources.resource import Action, Phase, Resource
+from lvskeeper.core.resources.resource import AT_ONCE, Resource
+from lvskeeper.core.resources.states import FAILURES, SUCCESSES, Action, Event, Phase
 
 
 class Run:
@@ -15,16 +14,16 @@ class Run:
     def __init__(self, spec=SERVICE, *, is_known=True):
         self.resource, self.now = Resource(spec, 0), 100
         if is_known:
-            self.resource.want(0, started=False)
-        self.resource.want(self.now, started=True)
+            self.resource.on(Event.UNWANTED, 0)
+        self.resource.on(Event.WANTED, self.now)
 
     def __call__(self, results):
         """Let commands succeed (+) or fail (-); return them as `start@0 check@0.5`."""
         done = []
         for result in results:
             self.now, action = max(self.now, self.resource.due), self.resource.action_as_master
-            self.resource.on_begin()
-            self.resource.on_result(action, self.now, ok=result == "+")
+            self.resource.on(Event.COMMAND_BEGAN, self.now)
+            self.resource.on(SUCCESSES[action] if result == "+" else FAILURES[action], self.now)
             done.append(f"{action.value}@{self.now - 100:g}")
         return " ".join(done)
 
@@ -50,7 +49,7 @@ def test_a_service_works_after_its_first_check_and_is_stable_after_an_interval()
 
 def test_without_a_check_the_start_is_enough():
     run = Run(PLAIN)
-    assert (run("+"), run.state, run.resource.due) == ("start@0", ("started", 0, True), inf)
+    assert (run("+"), run.state, run.resource.due) == ("start@0", ("started", 0, True), None)
 
 
 def test_a_start_is_repeated_with_growing_pauses_and_a_check_ends_its_failures():
@@ -81,6 +80,13 @@ def test_one_lost_probe_stops_nothing_and_two_restart_the_service():
     run("+" * 8)
     assert run("-+--++") == "check@70 check@71 check@81 check@82 stop@82 start@82"
     assert run.state == ("starting", 0, False)
+
+
+@pytest.mark.parametrize(("checks", "is_stable"), [(1, False), (2, True)])
+def test_a_lost_probe_is_repeated_after_a_second_and_changes_nothing_meanwhile(checks, is_stable):
+    run = Run()
+    run("+" + "+" * checks + "-")
+    assert (run.state, run.resource.due) == (("started", 0, is_stable), run.now + 1)
 
 
 @pytest.mark.parametrize(("seconds", "failures"), [(1, 0), (SERVICE.timeout, SERVICE.attempts)])
@@ -120,7 +126,7 @@ def test_the_third_crash_is_a_problem_for_half_an_hour_but_no_failure():
 def test_the_crashes_end_with_the_role():
     run = Run()
     assert [crash_after(run, 300) for _ in range(3)] == [0, 0, 3]
-    run.resource.want(run.now, started=False)
+    run.resource.on(Event.UNWANTED, run.now)
     assert run.resource.repeated_crashes(run.now) == 0
 
 
@@ -139,8 +145,8 @@ def test_the_first_start_of_a_new_daemon_is_no_crash_loop():
 def test_a_new_master_forgets_that_the_program_was_new():
     run = Run()
     run("++")
-    run.resource.want(run.now, started=False)
-    run.resource.want(run.now, started=True)
+    run.resource.on(Event.UNWANTED, run.now)
+    run.resource.on(Event.WANTED, run.now)
     assert (run("-++"), run.state) == ("start@0.5 start@1.5 check@2", ("started", 0, False))
 
 
@@ -165,15 +171,30 @@ def test_a_new_daemon_checks_first_and_counts_no_failure(result, state):
 def test_after_two_masters_an_early_check_proves_an_address():
     run = Run(ADDRESS)
     run("+")
-    run.resource.verify(run.now)
+    run.resource.on(Event.DOUBTED, run.now)
     assert (run("+"), run.state, run("+")) == ("check@1", ("started", 0, True), "check@11")
+
+
+def test_an_early_check_that_fails_counts_no_failure():
+    run = Run(ADDRESS)
+    run("+")
+    run.resource.on(Event.DOUBTED, run.now)
+    assert (run("-"), run.resource.failures) == ("check@1", 0)
+    assert (run("+-"), run.resource.failures) == ("start@1 check@11", 1)
+
+
+def test_a_doubt_delays_no_command():
+    run = Run()
+    run("+")
+    run.resource.on(Event.DOUBTED, run.now)
+    assert run("+") == "check@0.5"
 
 
 def test_a_doubt_during_a_command_needs_another_one():
     resource = Run(PLAIN).resource
-    resource.on_begin()
-    resource.verify(100)
-    resource.on_result(Action.START, 102, ok=True)
+    resource.on(Event.COMMAND_BEGAN, 100)
+    resource.on(Event.DOUBTED, 100)
+    resource.on(Event.START_SUCCEEDED, 102)
     assert resource.due == 103
 
 
@@ -182,7 +203,7 @@ def test_lasting_doubts_call_less_often_until_they_pause():
     run("+")
 
     def doubted():
-        run.resource.verify(run.now)
+        run.resource.on(Event.DOUBTED, run.now)
         return run("+")
 
     assert [doubted() for _ in range(6)] == [f"start@{at}" for at in (1, 2, 3, 4, 6, 10)]
@@ -193,40 +214,40 @@ def test_lasting_doubts_call_less_often_until_they_pause():
 def test_a_doubt_does_not_hurry_a_start_that_fails():
     run = Run(PLAIN)
     run("---")
-    run.resource.verify(run.now)
+    run.resource.on(Event.DOUBTED, run.now)
     assert run("-") == "start@7"
 
 
 @pytest.mark.parametrize(
-    ("has_stop", "failures", "due"), [(False, 3, -inf), (False, 4, 160), (True, 4, -inf)]
+    ("has_stop", "failures", "due"), [(False, 3, AT_ONCE), (False, 4, 160), (True, 4, AT_ONCE)]
 )
 def test_only_an_address_is_left_to_a_rival_and_only_until_a_doubt(has_stop, failures, due):
     run = Run(replace(ADDRESS, has_stop=has_stop))
     run("+-" * failures)
-    run.resource.leave_to_rival(run.now)
+    run.resource.on(Event.RIVAL_SUSPECTED, run.now)
     assert run.resource.due == due
-    run.resource.verify(run.now)
+    run.resource.on(Event.DOUBTED, run.now)
     assert run.resource.due <= run.now + 1
 
 
 def test_a_stop_is_repeated_until_it_succeeds_and_again_when_it_changes():
     resource = Resource(SERVICE, 0)
-    resource.want(0, started=False)
-    resource.on_result(Action.STOP, 1, ok=False)
-    resource.repeat_stop()
-    resource.want(1, started=False)
+    resource.on(Event.UNWANTED, 0)
+    resource.on(Event.STOP_FAILED, 1)
+    resource.on(Event.STOP_CHANGED, 1)
+    resource.on(Event.UNWANTED, 1)
     assert (resource.phase, resource.due, resource.may_run) == (Phase.STOPPING, 2, True)
-    resource.on_result(Action.STOP, 2, ok=True)
-    resource.want(3, started=False)
+    resource.on(Event.STOP_SUCCEEDED, 2)
+    resource.on(Event.UNWANTED, 3)
     assert (resource.phase, resource.failures, resource.may_run) == (Phase.STOPPED, 0, False)
-    resource.repeat_stop()
+    resource.on(Event.STOP_CHANGED, 3)
     assert resource.may_run
 
 
 def test_an_address_needs_no_stop():
     resource = Resource(ADDRESS, 0)
     assert not resource.may_run
-    resource.want(0, started=False)
+    resource.on(Event.UNWANTED, 0)
     assert resource.phase is Phase.STOPPED
 
 

@@ -12,7 +12,7 @@ from support.pair.two_networks import FRONT, Shape, two_networks
 from support.vrrp.lan import HAS_KEEPALIVED
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.core.resources.resource import LONGEST_PAUSE
+from lvskeeper.core.resources.spec import LONGEST_PAUSE
 from lvskeeper.errors import ExitStatus
 
 pytestmark = pytest.mark.root

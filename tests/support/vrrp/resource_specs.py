@@ -2,7 +2,7 @@
 
 from msgspec.structs import replace
 
-from lvskeeper.core.resources.resource import ResourceSpec
+from lvskeeper.core.resources.spec import ResourceSpec
 
 PLAIN = ResourceSpec("plain", False, False, interval=10, timeout=30, attempts=3)
 ADDRESS = replace(PLAIN, name="address", has_check=True)
