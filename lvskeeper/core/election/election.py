@@ -40,6 +40,7 @@ from lvskeeper.units import Address, format_address
 
 if TYPE_CHECKING:
     from lvskeeper.core.vrrp.links import watch as links
+    from lvskeeper.core.vrrp.links.evidence import Evidence
 
 STRANGER_INTERVAL: Final = 10.0
 """Seconds between two questions to a master that has turned out to belong to another pair."""
@@ -57,7 +58,10 @@ class _Seat:
         self.shared_failure: Final = SharedFailure()
         self.handover: Handover | None = None
         self.excluded: frozenset[int] = frozenset()
-        self.wait = self.reported = ""
+        self.wait = ""
+        """Why it is not ready to replace a master that works."""
+        self.reported = ""
+        """Why it is kept back, as operators know it."""
         self.failures: tuple[str, ...] = ()
         self.peers: set[Address] = set()
         """Routers that have shown excluded addresses of this instance."""
@@ -67,8 +71,10 @@ class _Seat:
         self.fall: Final = Fall()
         self.resources: Resources | None = None
         self.published: tuple[Condition, tuple[str, ...], Resources | None] | None = None
-        self.problem = self.flapping = ""
+        self.problem = ""
         """Why this instance alone should not replace a master that works."""
+        self.flapping = ""
+        """The same for its links; it counts only while another master answers."""
         self.other_master: Final = OtherMaster()
         self.stays = False
         """Whether it cannot send adverts, but does not yield, because the other master fails."""
@@ -140,7 +146,8 @@ class Election:
         for member in self._router.unit(key):
             seat = self._seats[member.key]
             if (resources, problem) != (seat.resources, seat.problem):
-                seat.resources, seat.problem = resources, problem
+                seat.resources = resources
+                seat.problem = problem
                 self._changed.add(member.key)
 
     def set_flapping(self, key: InstanceKey, problem: str) -> None:
@@ -151,7 +158,10 @@ class Election:
 
     def set_doubt(self, track: TrackId, *, is_doubted: bool) -> None:
         """Note whether the status of *track* seems about to change; call it before a take-over."""
-        (self._doubts.add if is_doubted else self._doubts.discard)(track)
+        if is_doubted:
+            self._doubts.add(track)
+        else:
+            self._doubts.discard(track)
 
     def set_rivals(self, keys: Iterable[InstanceKey]) -> None:
         """Note the masters that have left the clients to a second one."""
@@ -167,7 +177,8 @@ class Election:
 
     def _set_facts(self, facts: Facts) -> None:
         if facts != self._facts:
-            self._facts, self._changed = facts, set(self._seats)
+            self._facts = facts
+            self._changed = set(self._seats)
 
     def set_mute(self, key: InstanceKey, *, is_mute: bool) -> None:
         """Note whether the last advert of *key* could not be sent to any destination."""
@@ -202,15 +213,18 @@ class Election:
     def set_orders(self, orders: Mapping[InstanceKey, Terms]) -> None:
         """Hand over exactly the instances that have *orders*."""
         for key, seat in self._seats.items():
-            if (seat.handover.terms if seat.handover else None) != orders.get(key):
-                seat.handover = Handover(orders[key]) if key in orders else None
+            old = seat.handover.terms if seat.handover else None
+            new = orders.get(key)
+            if new != old:
+                seat.handover = None if new is None else Handover(new)
                 self._changed.add(key)
 
     def leave(self, keys: Iterable[InstanceKey]) -> None:
         """Let the masters among *keys*, which have just got an order, give up their role."""
         for key in keys:
             if (old := self._seats[key].handover) is not None:
-                self._seats[key].handover = Handover(old.terms, leaving=key in self._masters([key]))
+                is_master = key in self._masters([key])
+                self._seats[key].handover = Handover(old.terms, leaving=is_master)
                 self._changed.add(key)
 
     def stop(self, keys: Iterable[InstanceKey]) -> None:
@@ -239,11 +253,13 @@ class Election:
             return []
         mute = self._masters(self.mute)
         effects: list[out.Effect | links.Effect] = [*watch.test(self._router, mute, now)]
-        self._is_published = self._is_published and not watch.changed
+        if watch.changed:
+            self._is_published = False
         self._changed |= watch.changed
         watch.changed.clear()
         effects += self.review(now)
-        effects += watch.report(None if self._is_published else self._own, now)
+        news = None if self._is_published else self._own
+        effects += watch.report(news, now)
         self._is_published = True
         return effects
 
@@ -251,8 +267,10 @@ class Election:
         self, adverts: Collection[tuple[InstanceKey, int, Address]], now: float
     ) -> "list[links.Effect]":
         """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
-        watch, keys = self._peers.watch, (key for key, _, _ in adverts)
-        return [*watch.on_sent(adverts, self._masters(keys), self.mute, now)] if watch else []
+        if (watch := self._peers.watch) is None:
+            return []
+        masters = self._masters(key for key, _, _ in adverts)
+        return [*watch.on_sent(adverts, masters, self.mute, now)]
 
     def _masters(self, keys: Iterable[InstanceKey]) -> set[InstanceKey]:
         instances = self._router.instances
@@ -260,57 +278,81 @@ class Election:
 
     def on_last_beat(self, now: float) -> "list[links.Effect]":
         """Return the heartbeats of a director whose instances have stopped."""
-        return [*self._peers.watch.report(self._own, now)] if self._peers.watch else []
+        if (watch := self._peers.watch) is None:
+            return []
+        return [*watch.report(self._own, now)]
 
     def on_advert(self, key: InstanceKey, source: Address, priority: int) -> list[out.Effect]:
         """Handle an advert before the instance does; a repeated one only if that cannot send."""
         instance, seat = self._router.instances[key], self._seats[key]
-        if not priority:
+        if priority == 0:
             return []
         seat.other_master.on_advert(source, priority)
-        has_stayed, seat.stays = seat.stays, False
+        has_stayed = seat.stays
+        seat.stays = False
         if key not in self.mute:
             return []
         # The other master gets no adverts from here and will never yield, so this one must.
         # That is only a preference: perhaps no other director can serve.
+        if self._is_outranked_by_other_master(instance):
+            competes = has_stayed or instance.state is State.MASTER
+            if competes:
+                return [Apply(key, ev.Faulted(MUTE))]
+        else:
+            seat.stays = True
+            if MUTE in instance.faults:
+                return [Apply(key, ev.Healed(MUTE))]
+        return []
+
+    def _is_outranked_by_other_master(self, instance: Instance) -> bool:
+        key = instance.key
         health = Health.of(self._router.unit(key), ignored=MUTE.kind)
         own = Condition(impaired=health.impaired, lowered=health.lowered, proof=Proof.NONE)
         tracks = (track for track, _ in self._router.tracks(key))
-        other = seat.other_master.condition(instance.tracking, tracks)
-        if outranks(other, own) is not None:
-            competes = has_stayed or instance.state is State.MASTER
-            return [Apply(key, ev.Faulted(MUTE))] if competes else []
-        seat.stays = True
-        return [Apply(key, ev.Healed(MUTE))] if MUTE in instance.faults else []
+        other = self._seats[key].other_master.condition(instance.tracking, tracks)
+        return outranks(other, own) is not None
 
     def on_due(self, key: InstanceKey, now: float) -> list[out.Effect]:
         """Delay the take-over of *key* if necessary; call :meth:`review` first."""
         instance, seat = self._router.instances[key], self._seats[key]
-        answered, seat.is_answered = seat.is_answered, False
+        answered = seat.is_answered
+        seat.is_answered = False
         if instance.state is not State.BACKUP or instance.installing or instance.deadline() > now:
             return []
-        found = self._peers.watch.postpone(instance, now) if self._peers.watch else None
-        before, first = seat.waiting.delayed_for(now), Delay(*found) if found else None
-        if seat.flapping:
-            first = first or seat.waiting.for_first_answer(instance, now)
-        doubts = self._doubts.intersection(self._router.impairing_tracks(key))
-        first = first or seat.shared_failure.delay(instance, doubts, now)
+        old_reason = seat.waiting.delayed_for(now)
+        first = self._first_delay(instance, now)
         delay = seat.waiting.delay(instance, self._facts, now, first=first, answered=answered)
         if delay is None:
+            if not seat.other_master.is_known:
+                return []
             # The old master may have fallen silent only because it cannot send.
-            members = self._router.unit(key) if seat.other_master.is_known else ()
+            members = self._router.unit(key)
             return [effect for member in members for effect in self.introduce(member.key, now)]
         effects: list[out.Effect] = [Apply(key, ev.Postponed(delay.until))]
-        if delay.reason not in {"", before}:
+        is_new = delay.reason not in {"", old_reason}
+        if is_new:
             effects.append(out.Waits(key, delay.reason))
         if delay.probes:
             effects.append(out.ProbeAddress(key))
         return effects
 
+    def _first_delay(self, instance: Instance, now: float) -> Delay | None:
+        """Return the delay that the links or a shared failure ask for."""
+        seat = self._seats[instance.key]
+        watch = self._peers.watch
+        if watch is not None and (postponed := watch.postpone(instance, now)):
+            return Delay(*postponed)
+        if seat.flapping and (delay := seat.waiting.for_first_answer(instance, now)):
+            return delay
+        doubts = self._doubts.intersection(self._router.impairing_tracks(instance.key))
+        return seat.shared_failure.delay(instance, doubts, now)
+
     def introduce(self, key: InstanceKey, now: float) -> list[out.Effect]:
         """Let a peer that cannot ask know whether the priority of *key* includes a failure."""
         has_weights = any(track.weight for track, _ in self._router.tracks(key))
-        return [*self._inquiry.introduce(key, now)] if has_weights else []
+        if not has_weights:
+            return []
+        return [*self._inquiry.introduce(key, now)]
 
     def on_message(
         self, key: InstanceKey, message: wire.PeerMessage, source: Address, now: float
@@ -336,19 +378,24 @@ class Election:
                 seat.peers.add(source)
             if self._peers.watch is not None:
                 self._peers.watch.on_peer_answer(key, now)
-            self._changed |= self._active if answer.services else {key}
+            if answer.services:  # they are the same for all instances
+                self._changed |= self._active
+            else:
+                self._changed.add(key)
         return []
 
     def on_services(self, names: Collection[str], problem: str, now: float) -> list[out.Effect]:
         """Handle what the IPVS process serves, and why it may lose connections."""
         self._peers.served = Served(names, problem, now)
         self._changed |= self._active
-        effects, own = self.review(now), Services.of(names, problem)
+        effects = self.review(now)
+        own = Services.of(names, problem)
         return [*effects, *self._inquiry.answer_fully(self._seats, own)]
 
     def on_stranger(self, key: InstanceKey, source: Address, now: float) -> list[out.Effect]:
         """Ask whether a master with other addresses has the same excluded ones."""
-        seat, has_answered = self._seats[key], source in self._inquiry.answers(key, now)
+        seat = self._seats[key]
+        has_answered = source in self._inquiry.answers(key, now)
         pause = STRANGER_INTERVAL if has_answered else QUESTION_INTERVAL / 2
         if not seat.excluded or now < seat.stranger_queried + pause:
             return []
@@ -357,7 +404,9 @@ class Election:
 
     def query(self, keys: list[InstanceKey], now: float, *, old_too: bool) -> list[out.Effect]:
         """Ask the peers, with *old_too* also older versions; they send the next changes too."""
-        return [*self._inquiry.query(keys, now, old_too=keys if old_too else ())]
+        if old_too:
+            return [*self._inquiry.query(keys, now, old_too=keys)]
+        return [*self._inquiry.query(keys, now)]
 
     def query_services(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
         """Ask the peers and this director what they serve, for a command."""
@@ -388,9 +437,15 @@ class Election:
 
     def defends(self, key: InstanceKey) -> bool:
         """Return False if another machine may be right to claim the addresses of *key*."""
-        evidence = self._peers.watch.evidence.get(key) if self._peers.watch else None
-        has_copies = bool(evidence and evidence.copies(mute=True))
+        evidence = self._evidence(key)
+        has_copies = evidence is not None and evidence.copies(mute=True)
         return key not in self.mute or has_copies or self._seats[key].stays
+
+    def _evidence(self, key: InstanceKey) -> "Evidence | None":
+        """Return what ``watch_links`` knows of the links of *key*."""
+        if (watch := self._peers.watch) is None:
+            return None
+        return watch.evidence.get(key)
 
     def up_since(self, key: InstanceKey) -> float | None:
         """Return when the instance *key* left INIT or FAULT."""
@@ -401,7 +456,8 @@ class Election:
         instance, seat = self._router.instances[key], self._seats[key]
         if instance.state is not State.BACKUP:
             return ""
-        if instance.plain_deadline == inf:
+        defers_to_master = instance.plain_deadline != inf
+        if not defers_to_master:
             return seat.waiting.delayed_for(now)
         criterion = Criterion.HANDED_OVER if seat.handover else Criterion.PROOF
         return seat.wait or f"it {criterion.value}"
@@ -418,14 +474,16 @@ class Election:
 
     def doubt(self, key: InstanceKey, since: float, now: float) -> Doubt | None:
         """Return what speaks against a handover of *key*; call :meth:`review` first."""
-        health, instance = Health.of(self._router.unit(key)), self._router.instances[key]
+        instance = self._router.instances[key]
+        health = Health.of(self._router.unit(key))
         return self._peers.doubt(instance, self._own[key], health, since, now)
 
     # -- conditions
 
     def review(self, now: float) -> list[out.Effect]:
         """Give the instances the conditions that have changed."""
-        changed, self._changed = sorted(self._changed.intersection(self._seats)), set()
+        changed = sorted(self._changed.intersection(self._seats))
+        self._changed = set()
         units = {unit[0].key: unit for unit in map(self._router.unit, changed)}
         before = set(self._active)
         effects = [effect for unit in units.values() for effect in self._review_unit(unit, now)]
@@ -436,15 +494,13 @@ class Election:
         return effects
 
     def _review_unit(self, members: tuple[Instance, ...], now: float) -> Iterator[out.Effect]:
-        health, first = Health.of(members), members[0]
-        evidence = self._peers.watch.evidence.get(first.key) if self._peers.watch else None
+        first = members[0]
+        health = Health.of(members)
+        evidence = self._evidence(first.key)
         reach, proof, lost, link_wait = evidence.findings if evidence else _NO_FINDINGS
         seats = [self._seats[member.key] for member in members]
-        waits = [seat.waiting.reason(self._facts, now) or seat.problem for seat in seats]
-        flaps = [seat.flapping for seat in seats if seat.flapping]
-        if all(self._peers.has_master(member.key, now) for member in members):
-            waits += flaps
-        wait = next(filter(None, waits), link_wait)
+        wait = self._wait_of_unit(members, now) or link_wait
+        may_wait = bool(wait) or any(seat.flapping for seat in seats)
         # With `primary_only`, an order would let a stale primary outrank the real one.
         order = None if first.spec.primary_only else seats[0].handover
         fallen = seats[0].fall.of(first, now)
@@ -466,14 +522,8 @@ class Election:
                 handed_over=order is not None,
             )
             yield from self._report_wait(member, wait, now)
-            self._own[key], seat.failures = own, health.failures
-            seat.basis = member.tracking, member.source
-            if (present := (own, seat.failures, seat.resources)) != seat.published:
-                seat.published, self._is_published = present, False
-                yield from self._inquiry.on_change(key, now)
-            is_low = own.impaired or own.handed_over or own.proof < Proof.ANSWER
-            is_low |= bool(own.lowered and self._inquiry.askers(key, now))  # see order.ranking()
-            asks = own.able and (is_low or (bool(wait or flaps) and not own.master))
+            yield from self._publish(member, own, health.failures, now)
+            asks = self._needs_peers(key, own, now, may_wait=may_wait)
             _set_membership(self._active, key, is_member=asks)
             standing = None
             if asks or evidence is not None:
@@ -486,35 +536,81 @@ class Election:
             if standing != member.standing:
                 yield Apply(key, ev.Compared(standing))
 
+    def _wait_of_unit(self, members: tuple[Instance, ...], now: float) -> str:
+        """Return the first reason why one of *members* should not replace a master that works."""
+        seats = [self._seats[member.key] for member in members]
+        # Each seat is asked, because that also starts and ends its wait.
+        reasons = [seat.waiting.reason(self._facts, now) or seat.problem for seat in seats]
+        if all(self._peers.has_master(member.key, now) for member in members):
+            reasons += [seat.flapping for seat in seats]
+        return next(filter(None, reasons), "")
+
+    def _publish(
+        self, instance: Instance, own: Condition, failures: tuple[str, ...], now: float
+    ) -> Iterator[out.Effect]:
+        """Note the *own* condition, and send a change to the peers that follow it."""
+        key = instance.key
+        seat = self._seats[key]
+        self._own[key] = own
+        seat.failures = failures
+        seat.basis = instance.tracking, instance.source
+        present = own, failures, seat.resources
+        if present != seat.published:
+            seat.published = present
+            self._is_published = False
+            yield from self._inquiry.on_change(key, now)
+
+    def _needs_peers(self, key: InstanceKey, own: Condition, now: float, *, may_wait: bool) -> bool:
+        """Return whether the *own* condition could count against *key*, so that it must ask."""
+        if not own.able:
+            return False
+        if own.impaired or own.handed_over or own.proof < Proof.ANSWER:
+            return True
+        if own.lowered and self._inquiry.askers(key, now):  # see order.ranking()
+            return True
+        return may_wait and not own.master
+
     def _report_wait(self, instance: Instance, wait: str, now: float) -> Iterator[out.Effect]:
-        key, seat = instance.key, self._seats[instance.key]
-        is_overdue = instance.plain_deadline <= now
-        if is_overdue and seat.wait and not wait and seat.waiting.lacking and not seat.handover:
+        key = instance.key
+        seat = self._seats[key]
+        is_overdue = instance.plain_deadline <= now  # plain VRRP would have taken over
+        has_wait_ended = bool(seat.wait) and not wait
+        if is_overdue and has_wait_ended and seat.waiting.lacking and not seat.handover:
             yield out.WaitExpired(key, " and ".join(seat.waiting.lacking))
-        seat.wait = wait if instance.state is not State.MASTER else ""
-        is_kept = is_overdue and bool(wait or seat.handover or self._own[key].is_kept_back)
-        before, seat.reported = seat.reported, self.wait_of(key, now) if is_kept else ""
-        if seat.reported not in {"", before} and (wait or seat.handover or not before):
+        seat.wait = "" if instance.state is State.MASTER else wait
+        has_own_reason = bool(wait or seat.handover)
+        is_kept_back = is_overdue and (has_own_reason or self._own[key].is_kept_back)
+        if not is_kept_back:
+            seat.reported = ""
+            return
+        old_reason = seat.reported
+        seat.reported = self.wait_of(key, now)
+        is_new = seat.reported not in {"", old_reason}
+        if is_new and (has_own_reason or not old_reason):
             yield out.Waits(key, seat.reported)
 
     def _poll(self, keys: Collection[InstanceKey], now: float) -> Iterator[out.Effect]:
         kept = {key for key in keys if self._own[key].is_kept_back}
         yield from self._inquiry.query(sorted(keys), now, old_too=kept)
-        returning = [
-            key
-            for key in sorted(kept)
-            if (own := self._own[key]).handed_over and own.master and not own.leaving
-            if any(not last.answer.problem for last in self._inquiry.answers(key, now).values())
-        ]
-        if returning and now - self._services_queried >= 0.9 * SERVICES_INTERVAL:
+        returning = [key for key in sorted(kept) if self._may_hand_back(key, now)]
+        is_due = now - self._services_queried >= 0.9 * SERVICES_INTERVAL
+        if returning and is_due:
             self._services_queried = now
             yield from self._inquiry.query_services(returning, now)
+
+    def _may_hand_back(self, key: InstanceKey, now: float) -> bool:
+        """Return whether *key* is master despite its order, and a peer says that it is well."""
+        own = self._own[key]
+        stands_in = own.handed_over and own.master and not own.leaving
+        answers = self._inquiry.answers(key, now).values()
+        return stands_in and any(not last.answer.problem for last in answers)
 
     def _answer(self, key: InstanceKey) -> Answer:
         instance, seat, own = self._router.instances[key], self._seats[key], self._own[key]
         problem = problem_of(instance, seat.wait, handed_over=own.handed_over)
         source = format_address(instance.source) if instance.source else "no address"
         is_well = own.able and not (own.impaired or own.handed_over or self._facts.problem)
+        waits_only_for_orders = bool(seat.wait) and seat.waiting.lacking == ("orders",)
         return Answer(
             0,
             f"{self._name} ({source})",
@@ -528,10 +624,13 @@ class Election:
             resources=seat.resources,
             has_rival=key in self._rivals,
             failed=readiness.numbers_of_names(seat.failures),
-            lacks_orders=is_well and bool(seat.wait) and seat.waiting.lacking == ("orders",),
+            lacks_orders=is_well and waits_only_for_orders,
             healthy_priority=instance.tracking.healthy_priority,
         )
 
 
 def _set_membership(keys: set[InstanceKey], key: InstanceKey, *, is_member: bool) -> None:
-    (keys.add if is_member else keys.discard)(key)
+    if is_member:
+        keys.add(key)
+    else:
+        keys.discard(key)

@@ -26,18 +26,26 @@ class Facts(NamedTuple):
     """Further reasons not to replace a master that works, as clauses such as :data:`FULL`."""
     lacks_connections: bool = False
     orders_at: float | None = inf
-    """When it last compared the operators' orders with its peers; infinite if it needs none."""
+    """When it last compared the operators' orders with its peers.
+
+    ``None`` if it has not yet. Infinite if it needs none: then no fault makes them too old.
+    """
 
     @property
     def problem(self) -> str:
         """Why it should not replace a master that works, however long that takes."""
-        return FULL if self.conntrack_full else next(iter(self.problems), "")
+        if self.conntrack_full:
+            return FULL
+        return self.problems[0] if self.problems else ""
 
     def lacking(self, recovered_at: float) -> tuple[str, ...]:
         """Return what it lacks of the master; orders may have been given during a fault."""
-        has_orders = self.orders_at is not None and self.orders_at >= recovered_at
-        lacks = {"connections": self.lacks_connections, "orders": not has_orders}
-        return tuple(what for what, is_lacking in lacks.items() if is_lacking)
+        lacking = []
+        if self.lacks_connections:
+            lacking.append("connections")
+        if self.orders_at is None or self.orders_at < recovered_at:
+            lacking.append("orders")
+        return tuple(lacking)
 
 
 @final
@@ -55,19 +63,10 @@ class Health(NamedTuple):
     def of(cls, members: Sequence[Instance], ignored: FaultKind | None = None) -> "Health":
         """Return the health of the unit with *members*, apart from an *ignored* impairment."""
         faults = (fault for member in members for fault in member.impairments)
-        impaired = _own(fault for fault in faults if fault.kind is not ignored)
+        impaired = _has_own(fault for fault in faults if fault.kind is not ignored)
         # A group is also in FAULT if the kernel refuses the addresses of all members.
-        stuck = all(
-            member.state is State.FAULT
-            and not any(fault.kind is FaultKind.UNUSABLE_LINK for fault in member.faults)
-            for member in members
-        )
-        able = not stuck and not any(
-            member.state is State.INIT
-            or _own(member.blocking)
-            or (member.state is State.FAULT and member.tracking.pending)
-            for member in members
-        )
+        is_stuck = all(map(_is_stuck, members))
+        able = not is_stuck and not any(map(_is_unable, members))
         losses = {term.id: term.value for member in members for term in member.tracking.losses}
         starting = any(member.tracking.waiting for member in members)
         names = tuple(dict.fromkeys(map(str, losses)))
@@ -82,14 +81,19 @@ class Fall:
     """
 
     def __init__(self) -> None:
-        self._highest, self._since = 0, inf
+        self._highest = 0
+        self._fell_at: float | None = None
 
     def of(self, instance: Instance, now: float) -> int:
         """Return the fall of *instance*; it counts for two master-down times."""
         priority = instance.tracking.priority.total
-        is_over = instance.state is not State.MASTER or now - self._since > 2 * instance.master_down
-        self._highest = priority if is_over else max(self._highest, priority)
-        self._since = min(self._since, now) if priority < self._highest else inf
+        has_fallen = instance.state is State.MASTER and priority < self._highest
+        is_over = self._fell_at is not None and now - self._fell_at > 2 * instance.master_down
+        if is_over or not has_fallen:
+            self._highest = priority
+            self._fell_at = None
+        elif self._fell_at is None:
+            self._fell_at = now
         return self._highest - priority
 
 
@@ -98,9 +102,25 @@ def problem_of(instance: Instance, wait: str, *, handed_over: bool) -> str:
     if instance.state is State.INIT or instance.tracking.waiting:
         return STARTING
     if names := fault_names(instance.blocking or instance.impairments):
-        return f"{IN_FAULT if instance.blocking else IMPAIRED}: {', '.join(names)}"
-    return HANDED_OVER if handed_over else wait and f"is not ready: {wait}"
+        verdict = IN_FAULT if instance.blocking else IMPAIRED
+        return f"{verdict}: {', '.join(names)}"
+    if handed_over:
+        return HANDED_OVER
+    return f"is not ready: {wait}" if wait else ""
 
 
-def _own(faults: Iterable[Fault]) -> bool:
+def _is_stuck(member: Instance) -> bool:
+    """Return whether *member* is in FAULT, and not for a link that the order has found unusable."""
+    if member.state is not State.FAULT:
+        return False
+    return not any(fault.kind is FaultKind.UNUSABLE_LINK for fault in member.faults)
+
+
+def _is_unable(member: Instance) -> bool:
+    """Return whether *member* alone keeps its unit from serving."""
+    awaits_results = member.state is State.FAULT and bool(member.tracking.pending)
+    return member.state is State.INIT or _has_own(member.blocking) or awaits_results
+
+
+def _has_own(faults: Iterable[Fault]) -> bool:
     return any(fault.kind not in _DERIVED for fault in faults)

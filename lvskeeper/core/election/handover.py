@@ -34,6 +34,18 @@ class Terms(NamedTuple):
     """The priority that the peer had lost, also by failures that this director shared."""
 
 
+class _Form(NamedTuple):
+    """How well a peer is: the priority that it has lost, and the one that it has."""
+
+    loss: int
+    priority: int
+
+    def is_worse_than(self, other: "_Form") -> bool:
+        if self.loss != other.loss:
+            return self.loss > other.loss
+        return self.priority < other.priority
+
+
 @final
 class Handover:
     """An order with its *terms*; with *leaving*, the master must give up its role now."""
@@ -42,8 +54,8 @@ class Handover:
         self.terms: Final = terms
         self.leaving = leaving
         self._accepted = terms.lowered
-        self._best: dict[Address, tuple[int, int]] = {}
-        """The least loss of each peer since the order, negated, and its highest priority then."""
+        self._best: dict[Address, _Form] = {}
+        """The least loss of each peer since the order, and its highest priority then."""
         self._assumes_peer = terms.unchecked
         self._left = -inf
         self._returns = 0
@@ -58,14 +70,18 @@ class Handover:
     def on_change(self, instance: Instance, change: StateChanged, now: float) -> None:
         """Follow a transition."""
         if change.old is State.MASTER:
-            self.leaving, self._left, self._had_successor = False, now, False
+            self.leaving = False
+            self._left = now
+            self._had_successor = False
         elif change.new is State.MASTER:
-            is_back = change.cause is Cause.PRIORITY_ZERO or self._had_successor
-            is_back = is_back and now - self._left < RETURN_TIMEOUT
-            self._returns = self._returns + 1 if is_back else 0
-            replaced = instance.discarded if change.cause in MASTER_DOWN else None
+            is_given_back = change.cause is Cause.PRIORITY_ZERO or self._had_successor
+            is_soon = now - self._left < RETURN_TIMEOUT
+            if is_given_back and is_soon:
+                self._returns += 1
+            else:
+                self._returns = 0
             # A peer whose priority has fallen would take the role, and lose it again at once.
-            has_failed = replaced and not replaced.is_over(now) and replaced.priority > LOWEST
+            has_failed = change.cause in MASTER_DOWN and _has_weaker_master(instance, now)
             self._assumes_peer = self.terms.unchecked and self.hands_back and not has_failed
 
     def counted(self, peer: Condition) -> Condition:
@@ -75,14 +91,24 @@ class Handover:
         it, so there the priority shows a further failure.
         """
         if peer.master:
-            self._accepted, self._had_successor = min(self._accepted, peer.lowered), True
-        if peer.priority and peer.able and not peer.waits:  # at its start, it has no results yet
-            present = -peer.lowered, peer.priority
-            first = present if self.terms.known_loss is None else (-self.terms.known_loss, 0)
-            best = self._best[peer.source] = max(self._best.get(peer.source, first), present)
-            if peer.lowered and present < best:
+            self._accepted = min(self._accepted, peer.lowered)
+            self._had_successor = True
+        has_results = peer.priority != 0 and peer.able and not peer.waits  # not so at its start
+        if has_results:
+            present = _Form(peer.lowered, peer.priority)
+            best = self._best_of(peer.source)
+            if best is None or not present.is_worse_than(best):
+                self._best[peer.source] = present
+            elif peer.lowered:
                 return replace(peer, has_new_failure=True)
         return replace(peer, is_excused=peer.lowered <= self._accepted)
+
+    def _best_of(self, source: Address) -> _Form | None:
+        if source in self._best:
+            return self._best[source]
+        if self.terms.known_loss is None:
+            return None
+        return _Form(self.terms.known_loss, priority=0)
 
     def may_resign(self, peers: Iterable[Condition]) -> bool:
         """Return whether the master may leave before one of the *peers* has taken over.
@@ -95,5 +121,12 @@ class Handover:
 
     def assumed(self, own: Condition) -> Condition | None:
         """Return the peer that the operator has named by ``--force``, if none answers."""
-        is_due = self._assumes_peer and own.master
-        return Condition(reach=own.reach, proof=own.proof) if is_due else None
+        if self._assumes_peer and own.master:
+            return Condition(reach=own.reach, proof=own.proof)
+        return None
+
+
+def _has_weaker_master(instance: Instance, now: float) -> bool:
+    """Return whether *instance* has discarded a master that is alive and not impaired."""
+    weaker = instance.discarded
+    return weaker is not None and not weaker.is_over(now) and weaker.priority > LOWEST

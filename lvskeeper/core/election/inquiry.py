@@ -96,11 +96,11 @@ class Inquiry:
     ) -> Iterator[SendMessage | NeedServices]:
         """Ask each peer of *keys* once what it serves, and this director too."""
         question = self._question(now, with_services=True)
-        ways = {
-            source: (key, found.answer.condition is None)
-            for key in keys
-            for source, found in self.answers(key, now).items()
-        }
+        ways: dict[Address, tuple[InstanceKey, bool]] = {}
+        for key in keys:
+            for source, found in self.answers(key, now).items():
+                is_old = found.answer.condition is None
+                ways[source] = key, is_old
         if ways:
             yield NeedServices()
         for key, is_old in dict.fromkeys(ways.values()):
@@ -115,7 +115,8 @@ class Inquiry:
 
     def on_answer(self, key: InstanceKey, source: Address, answer: Answer, now: float) -> bool:
         """Note *answer*; return False unless it belongs to a recent question of this director."""
-        if now - self._open.get(answer.serial, -inf) > SERVICES_TIMEOUT:
+        sent = self._open.get(answer.serial)
+        if sent is None or now - sent > SERVICES_TIMEOUT:
             return False
         found = self._answers[key] = self.answers(key, now)
         if source in found or len(found) < MAX_PEERS:
@@ -126,7 +127,8 @@ class Inquiry:
 
     def answers(self, key: InstanceKey, now: float, since: float = -inf) -> dict[Address, Answered]:
         """Return the answers that count and have come after *since*, by their sources."""
-        found, oldest = self._answers.get(key, {}), max(since, now - ANSWER_TIMEOUT)
+        found = self._answers.get(key, {})
+        oldest = max(since, now - ANSWER_TIMEOUT)
         return {source: last for source, last in found.items() if last.received >= oldest}
 
     # -- questions of the peers
@@ -140,7 +142,9 @@ class Inquiry:
             askers[message.sender] = asker = _Asker(question, message.unsummed, now)
             if question.with_services:
                 self._waiting[key, message.sender] = asker
-            yield NeedServices() if question.with_services else self._reply(key, asker)
+                yield NeedServices()
+            else:
+                yield self._reply(key, asker)
 
     def on_change(self, key: InstanceKey, now: float) -> list[SendMessage]:
         """Send the new condition of *key* to the peers that follow it."""
@@ -154,12 +158,14 @@ class Inquiry:
 
     def answer_fully(self, keys: Container[InstanceKey], own: Services) -> list[SendMessage]:
         """Send the answers for *keys* that have waited for the *own* services."""
-        waiting, self._waiting = self._waiting, {}
+        waiting = self._waiting
+        self._waiting = {}
         return [self._reply(key, asker, own) for (key, _), asker in waiting.items() if key in keys]
 
     def askers(self, key: InstanceKey, now: float) -> dict[bytes, _Asker]:
         """Return the peers that follow the condition of *key*."""
-        found, oldest = self._askers.get(key, {}), now - ANSWER_TIMEOUT
+        found = self._askers.get(key, {})
+        oldest = now - ANSWER_TIMEOUT
         return {sender: last for sender, last in found.items() if last.received >= oldest}
 
     def _reply(self, key: InstanceKey, asker: _Asker, own: Services | None = None) -> SendMessage:

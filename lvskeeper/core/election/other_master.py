@@ -14,7 +14,9 @@ class OtherMaster:
     """What the last sender's adverts show, and its introduction if there is one."""
 
     def __init__(self) -> None:
-        self._source, self._priority, self._highest = NO_ADDRESS, 0, 0
+        self._source = NO_ADDRESS
+        self._priority = 0
+        self._highest = 0
         self._is_introduced = False
 
     @property
@@ -25,12 +27,17 @@ class OtherMaster:
     def on_advert(self, source: Address, priority: int) -> None:
         """Note an advert that is no resignation."""
         if source != self._source:
-            self._source, self._highest, self._is_introduced = source, 0, False
-        self._priority, self._highest = priority, max(priority, self._highest)
+            self._source = source
+            self._highest = 0
+            self._is_introduced = False
+        self._priority = priority
+        self._highest = max(priority, self._highest)
 
     def on_introduction(self, source: Address, healthy_priority: int) -> None:
         """Note the priority that *source* has while none of its tracked objects fails."""
-        self._source, self._highest, self._is_introduced = source, healthy_priority, True
+        self._source = source
+        self._highest = healthy_priority
+        self._is_introduced = True
 
     def condition(self, own: TrackingResult, tracks: Iterable[Track]) -> Condition:
         """Return its condition; *own* and *tracks* belong to this director."""

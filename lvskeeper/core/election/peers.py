@@ -52,7 +52,8 @@ class PeerConditions:
     def __init__(
         self, inquiry: Inquiry, resources: Callable[[InstanceKey], Resources | None]
     ) -> None:
-        self._inquiry, self._resources = inquiry, resources
+        self._inquiry = inquiry
+        self._resources = resources
         self.watch: LinkWatch | None = None
         """The evidence of ``watch_links``, if the file has the keyword."""
         self.served = Served()
@@ -74,14 +75,22 @@ class PeerConditions:
             return tuple(peers)
         peers = [*map(order.counted, peers)]
         if own.master and not own.leaving:
-            # It gives the role back only to a peer that would pass the command's test again.
-            answers = self._inquiry.answers(instance.key, now)
-            since = max(now - SERVICES_TIMEOUT, instance.since)
             for at, peer in enumerate(peers):
-                last, unchecked = answers.get(peer.source), order.terms.unchecked
-                is_ready = not any(self._lacks(instance, last, since)) if last else unchecked
-                peers[at] = replace(peer, is_refused=not (is_ready and order.hands_back))
-        return tuple(peers or filter(None, [order.assumed(own)]))
+                gets_role = self._is_ready(instance, peer, order, now) and order.hands_back
+                peers[at] = replace(peer, is_refused=not gets_role)
+        if peers:
+            return tuple(peers)
+        if (assumed := order.assumed(own)) is not None:
+            return (assumed,)
+        return ()
+
+    def _is_ready(self, instance: Instance, peer: Condition, order: Handover, now: float) -> bool:
+        """Return whether *peer* would pass the test of the command that gave *order* again."""
+        last = self._inquiry.answers(instance.key, now).get(peer.source)
+        if last is None:
+            return order.terms.unchecked
+        since = max(now - SERVICES_TIMEOUT, instance.since)
+        return not any(self._lacks(instance, last, since))
 
     def doubt(
         self, instance: Instance, links: Condition, health: Health, since: float, now: float
@@ -91,17 +100,28 @@ class PeerConditions:
         The peer must outrank a handed-over master with these *links*. The failures in its own
         *health* excuse only the same ones there.
         """
-        key, reach, proof, loss = instance.key, links.reach, links.proof, health.lowered
-        own = Condition(master=True, reach=reach, lowered=loss, proof=proof, handed_over=True)
-        answers, published = self._inquiry.answers(key, now, since), self.published(key, own, now)
+        key = instance.key
+        own = Condition(
+            master=True,
+            reach=links.reach,
+            lowered=health.lowered,
+            proof=links.proof,
+            handed_over=True,
+        )
+        answers = self._inquiry.answers(key, now, since)
+        if not answers:
+            return Doubt(key)
+        published = self.published(key, own, now)
+        own_failures = readiness.numbers_of_names(health.failures)
         peers = []
         for source, found in answers.items():
-            peer, failed = _with_links(found, source, published[source]), found.answer.failed
-            is_shared = failed and failed <= readiness.numbers_of_names(health.failures)
-            is_new, lacks = peer.lowered > 0 and not is_shared, self._lacks(instance, found, since)
-            peers.append(replace(peer, is_refused=any(lacks), has_new_failure=is_new))
-        if (best := successor(peers) or next(iter(peers), None)) is None:
-            return Doubt(key)
+            peer = _with_links(found, source, published[source])
+            failures = found.answer.failed
+            is_shared = failures and failures <= own_failures
+            is_new = peer.lowered > 0 and not is_shared
+            is_refused = any(self._lacks(instance, found, since))
+            peers.append(replace(peer, is_refused=is_refused, has_new_failure=is_new))
+        best = successor(peers) or peers[0]
         if outranks(best, own) is not None:
             return None
         answer = answers[best.source].answer
@@ -120,22 +140,35 @@ class PeerConditions:
         return all(self._services(source, since) for source in sources)
 
     def _services(self, source: Address, since: float) -> Services | None:
-        theirs, received = self._inquiry.services.get(source, (None, -inf))
-        return theirs if min(received, self.served.received) >= since else None
+        if source not in self._inquiry.services:
+            return None
+        theirs, received = self._inquiry.services[source]
+        are_both_recent = min(received, self.served.received) >= since
+        return theirs if are_both_recent else None
 
     def _lacks(self, instance: Instance, found: Answered, since: float) -> tuple[str, list[str]]:
         """Return how a peer differs from this director: in its instance, and in its services."""
-        answer, own = found.answer, self.served
+        answer = found.answer
+        own = self.served
         if (theirs := self._services(found.condition.source, since)) is None:
             missing = [f"{answer.name} has not said which virtual servers it serves"]
         else:
             missing = [*missing_services(own.names, answer.name, theirs)]
-            missing += filter(None, [own.problem])
-        needed = self._resources(instance.key)
-        names = answer.resources.names if answer.resources else frozenset()
-        if needed and names is not None and not names.issuperset(needed.names or ()):
+            if own.problem:
+                missing.append(own.problem)
+        if _lacks_resource(answer.resources, self._resources(instance.key)):
             return "lacks a vrrp_resource of this director", missing
-        return "" if answer.instance == instance.spec.number else "has other addresses", missing
+        if answer.instance != instance.spec.number:
+            return "has other addresses", missing
+        return "", missing
+
+
+def _lacks_resource(theirs: Resources | None, own: Resources | None) -> bool:
+    if own is None or not own.names:
+        return False
+    if theirs is None:
+        return True
+    return theirs.names is not None and not theirs.names.issuperset(own.names)
 
 
 def _with_links(found: Answered, source: Address, links: Condition) -> Condition:
@@ -145,5 +178,7 @@ def _with_links(found: Answered, source: Address, links: Condition) -> Condition
 def _why_not(peer: Condition, answer: Answer, own: Condition) -> str:
     if criterion := outranks(own, replace(peer, is_refused=False)):
         return criterion.value
-    cause = answer.failures or "a tracked object"
-    return f"has a lower priority, because {cause} has failed" if peer.loss > own.loss else ""
+    if peer.loss > own.loss:
+        cause = answer.failures or "a tracked object"
+        return f"has a lower priority, because {cause} has failed"
+    return ""

@@ -26,6 +26,7 @@ def second_primary_for(instance: Instance, now: float) -> float | None:
     In a switchover, the new primary may pass a moment before the old one fails. So that counts
     only once the old one has sent an advert a master-down time later.
     """
-    master = instance.master if instance.spec.primary_only else None
-    is_lasting = master is not None and master.received > instance.since + instance.master_down
+    if not instance.spec.primary_only or instance.master is None:
+        return None
+    is_lasting = instance.master.received > instance.since + instance.master_down
     return now - instance.since if is_lasting else None

@@ -37,12 +37,14 @@ class SharedFailure:
 
     def follow(self, instance: Instance, now: float) -> None:
         """Note whether a tracked object impairs *instance* now."""
-        was_impaired, self._is_impaired = self._is_impaired, bool(instance.tracking.impairments)
+        was_impaired = self._is_impaired
+        self._is_impaired = bool(instance.tracking.impairments)
         if self._is_impaired is was_impaired:
             return
         master = _last_advert(instance)
         if self._is_impaired:
-            self._impaired_at, self._master_recovers_by = now, -inf
+            self._impaired_at = now
+            self._master_recovers_by = -inf
         elif master is not None and master.priority == LOWEST:
             # The master gets as long as with a numeric weight; it sends no advert during an offer.
             last = max(master.received, now - master.interval)
@@ -55,7 +57,8 @@ class SharedFailure:
             return None
         if self._is_impaired:
             # Its timer is from the time before; the master's next advert restarts that.
-            return Delay(now + MAX_DELAY) if master.received < self._impaired_at else None
+            is_timer_stale = master.received < self._impaired_at
+            return Delay(now + MAX_DELAY) if is_timer_stale else None
         if now < self._master_recovers_by:
             return Delay(min(now + MAX_DELAY, self._master_recovers_by))
         if not doubts:
@@ -69,7 +72,8 @@ class SharedFailure:
 def may_have_ended(instance: Instance, new: Standing) -> bool:
     """Return whether *instance* is a failed master, and a peer has recovered in *new*."""
     old = instance.standing
-    if not (old and instance.state is State.MASTER and instance.tracking.impairments):
+    is_failed_master = instance.state is State.MASTER and bool(instance.tracking.impairments)
+    if old is None or not is_failed_master:
         return False
     failed = {peer.source for peer in old.peers if peer.impaired}
     return any(peer.source in failed and not peer.impaired for peer in new.peers)

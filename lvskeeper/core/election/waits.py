@@ -34,6 +34,9 @@ class Delay(NamedTuple):
     """Whether to probe now which machine has the address."""
 
 
+_NO_DELAY: Final = Delay(until=-inf)
+
+
 @final
 class Waiting:
     """The times that the waits of one instance depend on."""
@@ -44,13 +47,13 @@ class Waiting:
         self.lacking: tuple[str, ...] = ()
         """What it lacks of the master's state, also after the wait has expired."""
         self._recovered_at = self._master_until = -inf
-        self._lacking_since = inf
-        self._delay = Delay(-inf)
+        self._lacking_since: float | None = None
+        self._delay = _NO_DELAY
         self._probes = 0
 
     def on_change(self, change: StateChanged, now: float) -> None:
         """Note a transition."""
-        self._lacking_since = inf
+        self._lacking_since = None
         if change.old is State.FAULT:
             self._recovered_at = now
         elif change.old is State.MASTER:
@@ -63,14 +66,24 @@ class Waiting:
     def reason(self, facts: Facts, now: float) -> str:
         """Return why this director should not replace a master that works."""
         self.lacking = facts.lacking(self._recovered_at)
-        self._lacking_since = min(self._lacking_since, now) if self.lacking else inf
-        if facts.problem or not self.lacking or now - self._lacking_since >= CATCH_UP_TIMEOUT:
+        if not self.lacking:
+            self._lacking_since = None
             return facts.problem
+        if self._lacking_since is None:
+            self._lacking_since = now
+        if facts.problem:
+            return facts.problem
+        if now - self._lacking_since >= CATCH_UP_TIMEOUT:
+            return ""
         return f"it does not have the master's {' and '.join(self.lacking)} yet"
 
     def delayed_for(self, now: float) -> str:
         """Return why its take-over is delayed; empty if it is not."""
-        return self._delay.reason if now < self._delay.until + MAX_DECISION_DELAY else ""
+        return self._delay.reason if self._is_delayed(now) else ""
+
+    def _is_delayed(self, now: float) -> bool:
+        """Return whether the take-over that was delayed last is still open."""
+        return now < self._delay.until + MAX_DECISION_DELAY
 
     def for_first_answer(self, instance: Instance, now: float) -> Delay | None:
         """Return the time for a new master to answer; priority 255 would take over before that."""
@@ -85,21 +98,23 @@ class Waiting:
 
         *first* is a delay for another reason. *answered* says whether the last probe had an answer.
         """
-        if now >= self._delay.until + MAX_DECISION_DELAY:
-            self._delay, self._probes = Delay(-inf), 0
+        if not self._is_delayed(now):
+            self._delay = _NO_DELAY
+            self._probes = 0
         delay = first or self._find_master(instance, facts, now, answered=answered)
-        self._delay = delay or Delay(-inf)
+        self._delay = delay or _NO_DELAY
         return delay
 
     def _find_master(
         self, instance: Instance, facts: Facts, now: float, *, answered: bool
     ) -> Delay | None:
-        weaker, standing = instance.discarded, instance.standing
+        weaker = instance.discarded
         is_known = weaker is not None and not weaker.is_over(now)
         if is_known or instance.due_cause in {Cause.PRIORITY_ZERO, Cause.START}:
             return None
         listened = (self.up_since or 0.0) + FIRST_ADVERT * instance.spec.interval
-        if now < listened and standing is not None and standing.own.is_kept_back:
+        is_kept_back = instance.standing is not None and instance.standing.own.is_kept_back
+        if is_kept_back and now < listened:
             return Delay(min(listened, now + PROBE_TIMEOUT))
         if not facts.conntrack_full:
             return None
@@ -108,5 +123,6 @@ class Waiting:
             self._probes = 0
             return Delay(now + PROBE_INTERVAL, f"{FULL}, and another machine has the address")
         self._probes += 1
-        is_open = self._probes <= PROBES
-        return Delay(now + PROBE_TIMEOUT, self._delay.reason, probes=True) if is_open else None
+        if self._probes > PROBES:
+            return None
+        return Delay(now + PROBE_TIMEOUT, self._delay.reason, probes=True)

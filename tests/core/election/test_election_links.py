@@ -125,6 +125,13 @@ def test_a_backup_without_proof_logs_why_it_stays():
     assert lb.take(Waits) == [Waits(KEY, "it gets no answer over IP")]
 
 
+def test_a_backup_waits_after_the_repair_of_its_link():
+    lb = watched(Elector())
+    assert not details(beat(lb))[0].condition.waits
+    lb.watch.evidence[KEY].comparison.returns_at = lb.now + 10
+    assert details(beat(lb.run(0.25)))[0].condition.waits
+
+
 def test_only_the_first_member_of_a_group_names_the_lost_link():
     lb = watched(elected(KEY, SECOND, grouped=True), members=(KEY, SECOND))
     lb.watch.follow({"eth0": True, "eth1": False}, lb.now)

@@ -87,6 +87,11 @@ def test_only_an_answer_to_a_recent_question_counts(delay, counts):
     assert bool(lb.election.known_peers(KEY)) is counts
 
 
+def test_an_answer_to_the_question_of_another_director_does_not_count():
+    lb = Elector()
+    assert not lb.answer(serial=lb.serial() + 100).election.answers(KEY, lb.now)
+
+
 def test_an_answer_expires():
     lb = Elector().answer(lowered=5)
     assert [lb.election.greatest_loss([KEY], START + age) for age in (3, 4)] == [5, None]
