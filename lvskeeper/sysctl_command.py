@@ -27,4 +27,6 @@ def sysctl_command(settings: Mapping[str, int | str]) -> str:
 
 def settings_of(command: str) -> list[str]:
     """Return each ``name=value`` of a :func:`sysctl_command`; nothing for another command."""
-    return shlex.split(command.removeprefix(_COMMAND)) if command.startswith(_COMMAND) else []
+    if not command.startswith(_COMMAND):
+        return []
+    return shlex.split(command.removeprefix(_COMMAND))

@@ -359,14 +359,16 @@ def _only_silent(idle: float) -> str:
 
 def _silence_step(silence: float | None) -> int:
     """Return a number that changes whenever the silence is worth another line."""
-    return int((silence or 0) / FIRST_SHOWN_SILENCE).bit_length()
+    periods = int((silence or 0) / FIRST_SHOWN_SILENCE)
+    return periods.bit_length()  # it grows by one whenever they have doubled
 
 
 def _show_progress(
     draining: Sequence[OrderView], shown: dict[tuple[str, str], tuple[int, int]]
 ) -> None:
     for order in draining:
-        view, subject = order.override, (order.virtual_server, order.real_server)
+        view = order.override
+        subject = order.virtual_server, order.real_server
         if view.connections is not None:
             left = view.connections, _silence_step(view.silent_for)
             if shown.get(subject) != left:
@@ -446,14 +448,16 @@ def wait_for_nodes(
             for order in orders
             if order.override and not order.override.is_elsewhere
         }
-        unknown, waited_for = [], _draining(drains, served)
+        unknown = []
+        waited_for = _draining(drains, served)
         for name in others:
             director = view.directors.get(name)
             held = _copies(drains, director) if own and director else None
             if held is None:
                 unknown.append(name)
                 continue
-            waited_for += (left := _draining(held, served))
+            left = _draining(held, served)
+            waited_for += left
             count = sum(view.connections or 0 for view in left)
             silence = min((view.silent_for or 0 for view in left if view.connections), default=0)
             state = bool(left), count, _silence_step(silence)

@@ -83,7 +83,8 @@ def _connect(
     virtuals = needs.director.virtual_servers if needs.director else ()
     keys = [key for virtual in virtuals for key in virtual.keys]
     balanced = set(vips) if any(key.fwmark for key in keys) else {key.address for key in keys}
-    local, listeners = own_addresses(vips), service_listeners(needs)
+    local = own_addresses(vips)
+    listeners = service_listeners(needs)
     ports = _ports(needs, listeners)
     unasked: defaultdict[str, list[Address]] = defaultdict(list)
     for vip in vips:
@@ -107,7 +108,8 @@ def _connect(
     ports = ports[:MAX_PORTS]
     limit = MAX_REQUESTS // len(ports)
     yield from sampled(TOPIC, limit, len(targets), "VIPs with connections")
-    every_vip, targets = {place.address for place in needs.vips}, targets[:limit]
+    targets = targets[:limit]
+    every_vip = {place.address for place in needs.vips}
     replies = asyncio.run(_knock_at_all(link, [master, *targets], ports))
     is_elsewhere = not {entry.address for entry in listeners}.isdisjoint(every_vip - {*targets})
     has_other_use = is_elsewhere or bool(virtuals) or starts_programs(needs) or is_gateway(targets)

@@ -58,10 +58,12 @@ def of_neighbours(
     *finds_master*: the master's own address does. *is_claimed*: its adverts list one of the VIPs.
     """
     protocol = "ARP" if len(lost[0]) == 4 else "neighbour discovery"
-    text, own = f"no machine answers for {names(lost)} on {link}", format_address(master)
+    text = f"no machine answers for {names(lost)} on {link}"
+    own = format_address(master)
     if not finds_master:
         return note(TOPIC, f"{text} by {protocol}; the master {own} cannot be compared there")
-    return (problem if is_claimed else warning)(
+    report = problem if is_claimed else warning
+    return report(
         TOPIC,
         f"clients stop at {protocol}: {text}, but the master answers for its own address {own}",
         f"(if the master has the VIP, the network drops it: {_FILTER})",

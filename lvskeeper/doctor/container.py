@@ -18,10 +18,12 @@ _NICE_BASE: Final = 20
 def refused(needs: Needs) -> Iterator[Finding]:
     """Yield what *needs* asks for in vain."""
     if needs.ipvs:
-        programs = needed_programs(needs.director, native=False) if needs.director else {}
-        keywords = ", ".join(program.keyword for program in programs)
-        error = cannot_have(f"IPVS, nor eBPF for {keywords}" if keywords else "IPVS")
-        yield (problem if needs.given else note)("container", error.message, f"({error.hint})")
+        what = "IPVS"
+        if needs.director and (programs := needed_programs(needs.director, native=False)):
+            what += f", nor eBPF for {', '.join(program.keyword for program in programs)}"
+        error = cannot_have(what)
+        report = problem if needs.given else note
+        yield report("container", error.message, f"({error.hint})")
     if needs.conntrackd:
         error = cannot_have("state_sync, because conntrackd needs the host's root")
         yield problem("container", error.message, "(remove state_sync: a VIP needs none)")

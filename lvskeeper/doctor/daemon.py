@@ -29,7 +29,9 @@ _BETWEEN: Final = frozenset({"activating", "deactivating"})
 
 def running(snapshot: Snapshot) -> Iterator[Finding]:
     """Yield what a running daemon reports about itself."""
-    rules = (*(snapshot.director.blocking if snapshot.director else ()), *snapshot.peers_blocked)
+    rules = snapshot.peers_blocked
+    if snapshot.director:
+        rules = (*snapshot.director.blocking, *rules)
     yield from (finding_of(entry, rules) for entry in list_problems(snapshot))
     if snapshot.router is not None:
         yield from weights(snapshot.router.instances)

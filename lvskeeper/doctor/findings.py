@@ -3,6 +3,7 @@
 The checks are in the other modules of this package. They leave the machine unchanged.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -268,9 +269,13 @@ def render(findings: Iterable[Finding], *, colors: bool = False) -> str:
     settings = (setting for finding in faults for setting in settings_of(finding.command))
     if names := ", ".join(dict.fromkeys(settings)):
         lines.append(f"To keep these settings after a reboot, write them to {SYSCTL_FILE}: {names}")
-    ok, notes, *bad = (sum(finding.verdict is verdict for finding in findings) for verdict in Grade)
-    good = f"{ok} ok, {format_count(notes, 'note')}" if notes else f"{ok} ok"
-    lines.append(", ".join([good, *map(format_count, bad, ("warning", "problem"))]))
+    counts = Counter(finding.verdict for finding in findings)
+    totals = [f"{counts[Grade.OK]} ok"]
+    if counts[Grade.NOTE]:
+        totals.append(format_count(counts[Grade.NOTE], "note"))
+    totals.append(format_count(counts[Grade.WARNING], "warning"))
+    totals.append(format_count(counts[Grade.PROBLEM], "problem"))
+    lines.append(", ".join(totals))
     return "\n".join(lines)
 
 

@@ -47,11 +47,17 @@ def firewalls(needs: Needs) -> Iterator[Finding]:
         yield ok("firewall", "no rules of other programs")
     elif not (of_clients or of_peers or of_programs or of_scrapes):
         names = ", ".join(f"{table.family} {table.name}" for table in tables)
-        tested = ["clients"] * bool(needs.director) + ["other directors"] * bool(needs.own_packets)
-        yield ok(
-            "firewall",
-            f"found no rule against {' or '.join(tested) or 'scrapes'} in the tables {names}",
-        )
+        yield ok("firewall", f"found no rule against {_tested(needs)} in the tables {names}")
+
+
+def _tested(needs: Needs) -> str:
+    """Return whose packets have been followed through the rules."""
+    senders = []
+    if needs.director:
+        senders.append("clients")
+    if needs.own_packets:
+        senders.append("other directors")
+    return " or ".join(senders) or "scrapes"
 
 
 def _of_clients(needs: Needs, tables: tuple[FirewallTable, ...]) -> tuple[BlockingRule, ...]:
@@ -76,7 +82,8 @@ def _of_programs(needs: Needs, tables: tuple[FirewallTable, ...]) -> tuple[Block
     flows: defaultdict[Port, set[PeerFlow]] = defaultdict(set)
     for found, place in product(listeners, places):
         if found.covers(place.address):
-            protocol, size = Protocol.UDP if found.port.is_udp else Protocol.TCP, len(place.address)
+            protocol = Protocol.UDP if found.port.is_udp else Protocol.TCP
+            size = len(place.address)
             flow = PeerFlow("clients", protocol, found.port.number, size, NO_ADDRESS, place.device)
             flows[found.port].add(flow)
     closed = [port for port in flows if all(stopping_rules(tables, [flow]) for flow in flows[port])]

@@ -201,7 +201,9 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     if needs.director is None:
         return
     wanted = wanted_sysctls(needs.director, needs.traits, needs.connections)
-    kept = wanted.configured + (wanted.needed + wanted.advised if needs.manages_sysctls else ())
+    kept = wanted.configured
+    if needs.manages_sysctls:
+        kept += wanted.needed + wanted.advised
     # :func:`conntrack` judges the table, together with its use.
     taken = {item.name for item in (*wanted.needed, conntrack_table(needs.connections))}
     optional = (item for item in wanted.recommended if item.name not in taken)

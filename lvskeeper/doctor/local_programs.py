@@ -20,12 +20,12 @@ def local_programs(needs: Needs) -> Iterator[Finding]:
     """Yield the ports that listen at the VIPs, and programs that could not start on a backup."""
     if needs.director is not None or not needs.vips:
         return
-    vips, found = [place.address for place in needs.vips], service_listeners(needs)
+    vips = [place.address for place in needs.vips]
+    found = service_listeners(needs)
     # Name servers follow the machine's addresses by themselves.
     bound = [entry for entry in found if entry.address in vips and entry.port.number != DNS]
-    if (fixed := next((entry for entry in bound if _to_bind(entry.address)), None)) and (
-        not starts_programs(needs)
-    ):
+    fixed = next((entry for entry in bound if _to_bind(entry.address)), None)
+    if fixed and not starts_programs(needs):
         text = f"a program listens on {_endpoint(fixed)}, and may not start on a backup"
         yield warning(TOPIC, f"{text}, which lacks that address", _to_bind(fixed.address))
     ports = sorted({entry.port for entry in found if any(map(entry.covers, vips))})

@@ -302,7 +302,8 @@ def _several(
         if address in staying:
             continue
         here = network.device_of(address)
-        if len(others) + bool(here and here != "lo") > 1:
+        is_on_own_link = bool(here) and here != "lo"
+        if len(others) > 1 or (others and is_on_own_link):
             who = [f"this machine ({here})"] if here else []
             yield problem(
                 "VIPs",

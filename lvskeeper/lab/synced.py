@@ -80,10 +80,10 @@ _USES: Final[Mapping[str, tuple[type[Connection], int, int]]] = {
 }
 """Type, port, and port with SYN cookies of each use."""
 KINDS: Final[Mapping[str, Kind]] = {
-    name + cookies + over: Kind(make, vip, ports[bool(cookies)])
+    name + cookies + over: Kind(make, vip, cookie_port if cookies else port)
     for over, vip in (("", VIP4), (OVER6, VIP6))
     for cookies in ("", COOKIES)
-    for name, (make, *ports) in _USES.items()
+    for name, (make, port, cookie_port) in _USES.items()
 } | {"UDP": Kind(Datagrams, VIP4, 89), "UDP" + OVER6: Kind(Datagrams, VIP6, 89)}
 _SERVED: Final[Mapping[int, tuple[int, str]]] = {
     80: (WEB, ""),
@@ -102,10 +102,10 @@ _SERVED: Final[Mapping[int, tuple[int, str]]] = {
 
 def _virtual_server(vip: str, port: int) -> str:
     rport, more = _SERVED[port]
-    servers = "".join(
-        f"  real_server {real_server(number)[':' in vip]} {rport} {{\n    weight 1\n  }}\n"
-        for number in (1, 2, 3)
-    )
+    servers = ""
+    for ipv4, ipv6 in map(real_server, (1, 2, 3)):
+        address = ipv6 if ":" in vip else ipv4
+        servers += f"  real_server {address} {rport} {{\n    weight 1\n  }}\n"
     protocol = "UDP" if rport == ECHO else "TCP"
     return (
         f"virtual_server {vip} {port} {{\n  lb_algo rr\n  lb_kind FNAT\n  protocol {protocol}\n"
@@ -182,7 +182,8 @@ class OpenConnections:
             time.sleep(0.3)
         counts = Counter({kind: 0 for kind, _ in self.members})
         for (kind, _), lives in zip(self.members, alive, strict=True):
-            counts[kind] += lives
+            if lives:
+                counts[kind] += 1
         return dict(counts)
 
 

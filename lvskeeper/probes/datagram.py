@@ -155,7 +155,8 @@ class DatagramFlow(Flow):
         try:
             sock.send(self._question.query())
         except OSError as error:
-            self._engine.first_packets += error.errno in {errno.EPERM, errno.ENOBUFS, errno.EINVAL}
+            if error.errno in {errno.EPERM, errno.ENOBUFS, errno.EINVAL}:
+                self._engine.first_packets += 1
             raise
         self.phase, self.doing = Phase.STATUS, "waiting for the answer"
 

@@ -111,7 +111,8 @@ class ServiceChecks:
             return ServiceVerdict(well=True)
         is_unknown, _, index = min(bad)
         probe, result = run.results[index]
-        well, reason = None if is_unknown else False, f"{probe}: {result.detail}"
+        well = None if is_unknown else False
+        reason = f"{probe}: {result.detail}"
         if result.cause is None:
             return ServiceVerdict(well, reason)
         has_hosts = probe.smtp is not None and probe.smtp.hosts  # any of them may have refused

@@ -115,7 +115,9 @@ def _refresh(contexts: Iterable[ContextFiles]) -> set[str]:
 
 def _paths(tls: Tls) -> list[str]:
     """Return what :func:`make_context` reads."""
-    paths = [tls.certificate, tls.key] if tls.certificate else []
+    paths = []
+    if tls.certificate:
+        paths += [tls.certificate, tls.key]
     if tls.verify and tls.ca:
         paths.append(tls.ca)
     elif tls.verify:

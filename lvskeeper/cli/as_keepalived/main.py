@@ -27,7 +27,7 @@ def main(called: str, words: Sequence[str]) -> int:
     if called == "genhash" or words[:1] in (["-T"], ["--genhash"]):
         from lvskeeper.cli.as_keepalived import genhash
 
-        return genhash.main(words[called != "genhash" :])
+        return genhash.main(words if called == "genhash" else words[1:])
     try:
         return _run(parse(words))
     except OperatorError as error:

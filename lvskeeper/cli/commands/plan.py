@@ -245,8 +245,8 @@ def _print_text(changes: "Sequence[Change]", *, of_kernel: bool) -> None:
 
     counts = Counter(change.impact for change in done)
     noticed = [
-        f"{counts[effect]} {words[counts[effect] > 1]}"
-        for effect, words in SUMMARIES.items()
+        f"{counts[effect]} {plural if counts[effect] > 1 else singular}"
+        for effect, (singular, plural) in SUMMARIES.items()
         if counts[effect]
     ]
     print(

@@ -84,13 +84,15 @@ class VrrpBuilder:
         if head is None:
             return None
         names = self.origin.names.setdefault(keyword.key, set())
-        for other in self.origin.of(keyword.key) if directive.words[1] in names else ():
-            if other.words[1] == directive.words[1]:
-                message = f"the {keyword.name} '{directive.words[1]}' is defined twice"
-                hint = f"Rename one of them; the first one is at {other.span(1)}."
-                self.builder.error(Code.SAME_NAME, directive, 1, message, hint)
-                return None
-        names.add(directive.words[1])
+        name = directive.words[1]
+        if name in names:
+            for other in self.origin.of(keyword.key):
+                if other.words[1] == name:
+                    message = f"the {keyword.name} '{name}' is defined twice"
+                    hint = f"Rename one of them; the first one is at {other.span(1)}."
+                    self.builder.error(Code.SAME_NAME, directive, 1, message, hint)
+                    return None
+        names.add(name)
         return head
 
     def block(self, directive: Directive, name: str) -> dict[str, object]:

@@ -22,7 +22,8 @@ def blocked_vips(config: Config, sites: Sequence[VrrpSite]) -> Iterator[Diagnost
     if blocked and not _has_virtual_server(config):
         # The file does not show whether the address is a gateway; a tracked program suggests not.
         site = next(filter(_tracks_program, blocked), blocked[0])
-        report, address = warning if _tracks_program(site) else note, site.instance.held[0].address
+        report = warning if _tracks_program(site) else note
+        address = site.instance.held[0].address
         message = (
             f"vrrp_strict drops all packets for {format_address(address)}, so no client reaches a "
             "program at this address"

@@ -128,13 +128,21 @@ def _moved_addresses(config: Config) -> dict[tuple[str, ...], set[str]]:
 def _read(argv: Sequence[str], files: Files, known: dict[str, _Script]) -> _Script:
     """Return the script that *argv* runs; *known* keeps each file."""
     by_shell = len(argv) > 1 and _SHELL.fullmatch(argv[0]) is not None
-    words = (argv[2:3] if argv[1] == "-c" else argv[1:]) if by_shell else argv
+    if not by_shell:
+        words = argv
+    elif argv[1] == "-c":
+        words = argv[2:3]
+    else:
+        words = argv[1:]
     path = words[0] if words else ""
     if path not in known:
         text = files.script_text(path)
-        lines = _lines(text) if by_shell or _SHEBANG.match(text) else ()
+        lines: Sequence[str] = ()
+        if by_shell or _SHEBANG.match(text):
+            lines = _lines(text)
         is_named = not by_shell and "env" not in text.partition("\n")[0]
-        process = path.rpartition("/")[2][:MAX_PROCESS_NAME] * is_named
+        file_name = path.rpartition("/")[2]
+        process = file_name[:MAX_PROCESS_NAME] if is_named else ""
         known[path] = _Script(path, lines, process, bool(_WRITES_FILE.search(text)))
     if known[path].lines:
         return known[path]

@@ -89,7 +89,8 @@ def _flapping(vrrp: VrrpConfig, origin: VrrpOrigin, kind: str) -> Iterator[Diagn
         for name in group.group
     }
     eager: dict[str, bool] = {}
-    following, role_tests = primary_only_instances(vrrp), unmarked_role_tests(vrrp, kind)
+    following = primary_only_instances(vrrp)
+    role_tests = unmarked_role_tests(vrrp, kind)
     for instance in vrrp.instances:
         if not (instance.nopreempt or instance.preempt_delay or instance.name in following):
             for entry in getattr(instance, f"track_{kind}"):

@@ -38,7 +38,8 @@ def lint_vrrp_checks(
     of_group = {name: group.track_check for group in vrrp.groups for name in group.group}
     defaults = {check.name: check.weight for check in vrrp.checks}
     moved: dict[str, set[Address]] = {}
-    following, role_tests = primary_only_instances(vrrp), unmarked_role_tests(vrrp, "check")
+    following = primary_only_instances(vrrp)
+    role_tests = unmarked_role_tests(vrrp, "check")
     for instance, at in zip(vrrp.instances, origin.of("instances"), strict=True):
         for entry in (*instance.track_check, *of_group.get(instance.name, ())):
             moved.setdefault(entry.name, set()).update(held.address for held in instance.held)

@@ -82,9 +82,12 @@ def with_masks(words: Sequence[str]) -> Iterator[tuple[int, str]]:
     index = 0
     while index < len(words):
         word, mask = words[index], "".join(words[index + 1 : index + 2])
-        joins = mask in MASKS and word.replace(".", "").isdecimal()
-        yield index, f"{word}/{mask}" if joins else word
-        index += 1 + joins
+        if mask in MASKS and word.replace(".", "").isdecimal():
+            yield index, f"{word}/{mask}"
+            index += 2
+        else:
+            yield index, word
+            index += 1
 
 
 @typed(Kind.WORDS)

@@ -176,7 +176,8 @@ def _of(grammar: entry_grammar.Grammar) -> Callable[[_Reader], _Reader]:
             try:
                 return reader(words)
             except BadValueError as bad:
-                bad.before = int(bad.index > 1 and words[bad.index - 1] in grammar.options)
+                follows_option = bad.index > 1 and words[bad.index - 1] in grammar.options
+                bad.before = 1 if follows_option else 0
                 raise
 
         return read

@@ -95,9 +95,13 @@ class Received(msgspec.Struct, frozen=True, eq=False):
 
 def encode(packet: Packet) -> bytes:
     """Return the bytes of *packet*."""
-    flags = (
-        packet.state << 6 | packet.poll * _POLL | packet.final * _FINAL | packet.demand * _DEMAND
-    )
+    flags = packet.state << 6
+    if packet.poll:
+        flags |= _POLL
+    if packet.final:
+        flags |= _FINAL
+    if packet.demand:
+        flags |= _DEMAND
     return _SHAPE.pack(
         _VERSION << 5 | packet.diagnostic, flags, packet.multiplier, SIZE, packet.mine,
         packet.yours, packet.min_tx, packet.min_rx, packet.min_echo_rx,

@@ -228,7 +228,8 @@ class Session:
     def _change(self, new: State, why: str, now: float) -> Changed:
         old, self.state = self.state, new
         self.reason, self.since = why, now
-        self.flaps += old is State.UP
+        if old is State.UP:
+            self.flaps += 1
         if new is State.UP:
             self.up_since = now
         # The interval of an idle session changes to the configured one.

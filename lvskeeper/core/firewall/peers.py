@@ -66,7 +66,8 @@ def stopping_rules(
             if not passage.passes and passage.stop is not None
         )
         for stop in stops:
-            effect = f"drops the {'outgoing ' * flow.is_sent}{flow.purpose}"
+            direction = "outgoing " if flow.is_sent else ""
+            effect = f"drops the {direction}{flow.purpose}"
             rule = describe_stop(stop, effect, _command(flow, stop))
             rule = replace(rule, services=(str(flow),), adverts_of=flow.adverts_of)
             found.setdefault(rule.command, rule)

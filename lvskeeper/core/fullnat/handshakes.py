@@ -150,7 +150,8 @@ class Bypasses:
             suspect.failed, suspect.passed = failed.get(key, 0), passed.get(key, 0)
             calm = now - suspect.failed_at
             if bad > MIN_SHARE * (bad + good):
-                suspect.confirmed |= calm <= CONFIRMATION_TIMEOUT
+                if calm <= CONFIRMATION_TIMEOUT:
+                    suspect.confirmed = True
                 suspect.failed_at = now
             elif calm >= (RECOVERY_DELAY if good else VERDICT_TIMEOUT):
                 suspect.confirmed, suspect.failed_at = False, -inf

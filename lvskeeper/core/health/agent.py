@@ -62,7 +62,9 @@ class AgentState(Struct, frozen=True, omit_defaults=True):
             return min(number, MAX_WEIGHT)
         weight = configured * min(number, MAX_PERCENT) // 100
         # HAProxy rounds down to 0, which would drain each server with the default weight
-        return max(bool(number and configured), min(weight, max(configured, MAX_WEIGHT)))
+        lowest = 1 if number and configured else 0
+        highest = max(configured, MAX_WEIGHT)
+        return max(lowest, min(weight, highest))
 
 
 SILENCE: Final = AgentState()

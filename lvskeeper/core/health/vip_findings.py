@@ -99,9 +99,10 @@ def _add_address(way: ForwardingPath) -> str:
     vip = format_address(way.address)
     if len(way.address) == 16:
         return f"ip address add {vip}/128 dev lo"
-    devices = () if way.tunnel is Tunnel.NONE else ("all", _device(way))
-    filters = {of_device(device, "rp_filter"): 0 for device in devices}
-    return f"{sysctl_command(QUIET_ARP | filters)} && ip address add {vip}/32 dev lo"
+    settings = dict(QUIET_ARP)
+    if way.tunnel is not Tunnel.NONE:
+        settings |= {of_device(device, "rp_filter"): 0 for device in ("all", _device(way))}
+    return f"{sysctl_command(settings)} && ip address add {vip}/32 dev lo"
 
 
 def _device(way: ForwardingPath) -> str:

@@ -65,7 +65,8 @@ def plan_expiry(
                 if present is None:
                     before.append(AddDest(key, server))
                     after.append(DelDest(key, server))
-                    rejects |= entry.service.scheduler in _HASHING
+                    if entry.service.scheduler in _HASHING:
+                        rejects = True
             elif present is None:
                 deleting += [AddDest(key, server), DelDest(key, server)]
             elif not present.weight:

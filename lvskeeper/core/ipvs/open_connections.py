@@ -39,4 +39,5 @@ def silence_of(left: int, timeouts: Iterable[int]) -> float:
 
     Its last packet has set one of the *timeouts*.
     """
-    return max(0, min((timeout for timeout in timeouts if timeout >= left), default=0) - left - 1)
+    shortest = min((timeout for timeout in timeouts if timeout >= left), default=0)
+    return max(0, shortest - left - 1)

@@ -267,12 +267,14 @@ def _next_poll(last: _Poll | None, left: Left, service: Service, age: float, now
             left = replace(left, silence=min(left.silence, quiet))
     if left.handshakes and age < HANDSHAKE_TIME:
         left = replace(left, connections=left.connections + left.handshakes, silence=0.0)
-    holds = left.templates if service.persistent and service.templates_hold else 0
-    is_empty = left.complete and not left.connections and not holds
+    is_held = service.persistent and service.templates_hold and left.templates != 0
+    empty = 0
+    if left.complete and not left.connections and not is_held:
+        empty = last.empty + 1 if last else 1
     silence = None
-    if last and last.left.silence is not None and left.silence is not None and not holds:
+    if last and last.left.silence is not None and left.silence is not None and not is_held:
         silence = min(left.silence, last.left.silence + now - last.taken)
-    return _Poll(left, (last.empty if last else 0) + 1 if is_empty else 0, changed_at, now, silence)
+    return _Poll(left, empty, changed_at, now, silence)
 
 
 @final
@@ -445,7 +447,8 @@ class Book:
             overdue = bool(deadlines) and now >= min(deadlines)
             # A late message would give a backup a flow that no server's removal ends.
             moves = service.moves and (age >= COPY_DELAY or not service.is_elsewhere)
-            if moves or overdue or (self.is_idle(virtual, server) and not poll.left.closed):
+            has_no_entry = self.is_idle(virtual, server) and not poll.left.closed
+            if moves or overdue or has_no_entry:
                 cut = overdue and not poll.empty
                 effects.append(Drained(virtual, server, drains[0][1], poll.left, cut))
                 if moves:

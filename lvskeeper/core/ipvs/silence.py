@@ -146,8 +146,9 @@ class SilenceDetector(Generic[K]):
         """
         new = _difference(before, after)
         replied = new.packets_out > 0
-        bare = _is_bare(new.packets_in, new.bytes_in)
-        bare &= _is_bare(new.packets_out, new.bytes_out, BARE_IPV4_REPLY if ipv4 else BARE)
+        bare_reply = BARE_IPV4_REPLY if ipv4 else BARE
+        are_requests_bare = _is_bare(new.packets_in, new.bytes_in)
+        bare = are_requests_bare and _is_bare(new.packets_out, new.bytes_out, bare_reply)
         if min(new) < 0 or (replied and (active or not bare or not streams)):
             # The server's counters were zeroed, or it is healthy.
             self._suspects.pop(key, None)

@@ -112,7 +112,8 @@ def _number(text: str, low: int, high: int) -> int | None:
     """Return the number in *text* as strtol(3) reads it, None if it is not within the limits."""
     if not text.isdecimal():
         text = text.lstrip(" \t\n\v\f\r")
-        if not text[text[:1] in {"+", "-"} :].isdecimal():
+        digits = text[1:] if text.startswith(("+", "-")) else text
+        if not digits.isdecimal():
             return None
     if not text.isascii():
         return None

@@ -111,7 +111,7 @@ class OptionWords:
                 self._servers = self._servers or letter in _SERVER_COMMANDS
                 yield letter, None
             else:
-                given = word[at + (word[at] == "=") :] if at < len(word) else self._value(kind)
+                given = word[at:].removeprefix("=") if at < len(word) else self._value(kind)
                 if not self.error:
                     yield letter, given
                 return

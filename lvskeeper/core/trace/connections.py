@@ -124,7 +124,8 @@ class Connections:
             self._all.append(self._open[key])
         if found := self._open.get(key):
             found.tracked = entry
-            found.complete |= not entry.replied
+            if not entry.replied:
+                found.complete = True
 
     def _wanted(self, target: Endpoint) -> bool:
         return not self._services or any(

@@ -241,7 +241,9 @@ def _begin(plan: _Plan, rounds: int) -> None:
         plan.done = plan.index = 0
     if rounds and plan.replies:
         # Begin the round again, so that each place gets a request.
-        plan.replies, plan.requests_at, plan.index = frozenset(), inf, 0
+        plan.replies = frozenset()
+        plan.requests_at = inf
+        plan.index = 0
     plan.rounds = max(plan.rounds, rounds)
 
 

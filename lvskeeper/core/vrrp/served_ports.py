@@ -53,7 +53,8 @@ class Listener(NamedTuple):
 
     def covers(self, vip: Address) -> bool:
         """Return whether it gets what is sent to *vip*. ``::`` usually gets IPv4 too."""
-        return self.address == vip or (not any(self.address) and len(self.address) >= len(vip))
+        is_wildcard = not any(self.address)
+        return self.address == vip or (is_wildcard and len(self.address) >= len(vip))
 
 
 def listens_at(port: Port, vip: Address, listeners: Iterable[Listener]) -> bool:
@@ -104,7 +105,8 @@ class ServedPorts:
 
     def restart(self, *, is_takeover: bool) -> None:
         """Forget all ports. A take-over finds the programs that were meant to serve."""
-        self._counts_from, self._first_delay = {}, 0.0 if is_takeover else START_DELAY
+        self._counts_from = {}
+        self._first_delay = 0.0 if is_takeover else START_DELAY
 
     def gone(
         self, listeners: AbstractSet[Listener], vips: Collection[Address], now: float

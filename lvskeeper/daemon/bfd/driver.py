@@ -203,7 +203,8 @@ class BfdDriver:
 
     def overdue(self) -> Overdue:
         """Return the configured sessions that have missed a packet."""
-        now, sessions = self._loop.time(), self.node.sessions
+        now = self._loop.time()
+        sessions = self.node.sessions
         times = {name: sessions[name].expected_failure(now) for name in self._configured}
         return Overdue({name: down_at for name, down_at in times.items() if down_at is not None})
 

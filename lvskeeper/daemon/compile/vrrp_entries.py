@@ -62,12 +62,15 @@ def held_address(entry: AddressEntry, *, device: str) -> HeldAddress:
         preferred = 0 if len(entry.address) == 16 and entry.prefix == 128 else None
     elif entry.preferred_lft != "forever":
         preferred = entry.preferred_lft
-    flags = (
-        IFA_F_HOMEADDRESS * entry.home
-        | IFA_F_MANAGETEMPADDR * entry.mngtmpaddr
-        | IFA_F_NOPREFIXROUTE * entry.noprefixroute
-        | IFA_F_MCAUTOJOIN * entry.autojoin
-    )
+    flags = 0
+    if entry.home:
+        flags |= IFA_F_HOMEADDRESS
+    if entry.mngtmpaddr:
+        flags |= IFA_F_MANAGETEMPADDR
+    if entry.noprefixroute:
+        flags |= IFA_F_NOPREFIXROUTE
+    if entry.autojoin:
+        flags |= IFA_F_MCAUTOJOIN
     return HeldAddress(
         address=entry.address,
         prefix=entry.prefix,

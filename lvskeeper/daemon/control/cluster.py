@@ -231,7 +231,8 @@ class Cluster:
                 await self.view()
             if missed := denials - set(own.denials):
                 await self._adopt(MergeDenials(tuple(missed)))
-            self._complete |= len(directors) == len(view.nodes)
+            if len(directors) == len(view.nodes):
+                self._complete = True
             return len(directors) > 1
         return False
 

@@ -238,7 +238,8 @@ class Upkeep:
     async def _poll_once(self) -> None:
         reconciler = self._reconciler
         overrides = reconciler.overrides
-        spec, took_over_at = reconciler.spec, reconciler.exchange.role.gained_at
+        spec = reconciler.spec
+        took_over_at = reconciler.exchange.role.gained_at
         count = partial(
             overrides.counts.read, overrides.book, spec, reconciler.client, took_over_at
         )

@@ -75,7 +75,8 @@ class FifoReader:
         if not self._ending.is_set():
             self._ending.set()
             self._retry.set()
-            self._stop_when_drained(asyncio.get_running_loop().time() + DRAIN_TIMEOUT * drain)
+            timeout = DRAIN_TIMEOUT if drain else 0.0
+            self._stop_when_drained(asyncio.get_running_loop().time() + timeout)
 
     def _stop_when_drained(self, deadline: float) -> None:
         loop = asyncio.get_running_loop()

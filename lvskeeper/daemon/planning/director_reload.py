@@ -287,8 +287,10 @@ def _virtual_servers(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
 def _defence(old: VirtualServerSpec, new: VirtualServerSpec) -> Iterator[Change]:
     if old.defence == new.defence:
         return
-    tightened = new.defence.tcp is TcpDefence.VIP and old.defence.tcp is not TcpDefence.VIP
-    tightened |= new.defence.udp > old.defence.udp or new.defence.fragments > old.defence.fragments
+    closes_tcp = new.defence.tcp is TcpDefence.VIP and old.defence.tcp is not TcpDefence.VIP
+    closes_udp = new.defence.udp and not old.defence.udp
+    drops_fragments = new.defence.fragments and not old.defence.fragments
+    tightened = closes_tcp or closes_udp or drops_fragments
     effect = Effect.CONNECTIONS if tightened else Effect.IN_PLACE
     more = "; other traffic to the address is dropped" if tightened else ""
     yield Change(f"{new.name}: defences change{more}", effect, "rules")

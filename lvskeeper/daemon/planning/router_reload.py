@@ -308,7 +308,9 @@ def _instance(old: InstanceConfig, new: InstanceConfig, moving: set[Address]) ->
 
 def _election(old: InstanceSpec, new: InstanceSpec, prefix: str) -> Iterator[Change]:
     """Yield the changes of what decides who is master."""
-    meanings = _SPEC | {"priority": ("priority", Effect.IN_PLACE)} if new.primary_only else _SPEC
+    meanings = _SPEC
+    if new.primary_only:  # no priority moves its addresses
+        meanings = _SPEC | {"priority": ("priority", Effect.IN_PLACE)}
     before, after = (replace(spec, tracks=_unmarked(spec.tracks)) for spec in (old, new))
     for change in field_changes(before, after, meanings, prefix, _NEWS):
         may_move = change.impact is Effect.CONNECTIONS

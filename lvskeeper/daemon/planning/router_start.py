@@ -91,9 +91,10 @@ def _strays_and_routes(
     with RouteClient() as client:
         links = _links(client)
         removed, kept = _strays(spec, run_dir, links)
-        removed += kept if waiting else ()
+        if waiting:
+            removed += kept
         routes = [*lost_routes(client, links, [*left, *removed])]
-    when = " when keepalived stops" * waiting
+    when = " when keepalived stops" if waiting else ""
     for held in removed:
         text = f"delete address {held}{when}, until its instance is master"
         yield Change(text, Effect.INTERRUPTS, "addresses", waiting=waiting)

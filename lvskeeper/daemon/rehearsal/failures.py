@@ -66,7 +66,9 @@ class Failure(NamedTuple):
         """Return whether it can happen while the database has its primary on *primary*."""
         if self.kind is Kind.SWITCHOVER:
             return primary in self.nodes
-        return self.kind is not Kind.STALE or primary not in self.nodes
+        if self.kind is Kind.STALE:
+            return primary not in self.nodes
+        return True
 
     def track_of(self, member: Member) -> Track | None:
         """Return the entry with which *member* tracks the failing object, if it does."""
@@ -108,7 +110,8 @@ def failures_of(part: Partition) -> Iterator[Failure]:
         for node in part.nodes
         for failure in _failures_of_node(part, node, roles.get(node, []))
     ]
-    yield from (Failure(kind, (node,)) for node in roles for kind in _OF_DATABASE if len(roles) > 1)
+    if len(roles) > 1:
+        yield from (Failure(kind, (node,)) for node in roles for kind in _OF_DATABASE)
     yield from single
     checks = Counter(
         (failure.name, failure.track) for failure in single if failure.kind is Kind.TRACK

@@ -82,12 +82,14 @@ _SUSPECTED: Final = frozenset({Code.WRONG_TEST, Code.NAMES_KEEPALIVED, Code.BLOC
 
 def unsimulated(files: Sequence[NodeFile]) -> list[str]:
     """Return a note for each line that ``--compat`` has dropped, or that does not work."""
-    return [*{
-        f"{found.span}: {found.message}{', so the simulation is without it' * found.relaxed}": None
-        for file in files
-        for found in file.loaded.warnings
-        if found.relaxed or found.harms or found.code in _SUSPECTED
-    }]  # fmt: skip
+    notes = []
+    for file in files:
+        for found in file.loaded.warnings:
+            if found.relaxed:
+                notes.append(f"{found.span}: {found.message}, so the simulation is without it")
+            elif found.harms or found.code in _SUSPECTED:
+                notes.append(f"{found.span}: {found.message}")
+    return list(dict.fromkeys(notes))
 
 
 def nodes_of(files: Sequence[NodeFile]) -> list[Node]:

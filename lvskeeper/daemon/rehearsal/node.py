@@ -79,11 +79,12 @@ class Node:
     @cached_property
     def role_tests(self) -> set[TrackId]:
         """The tracked objects that plainly test the role of a database, without the keyword."""
-        vrrp = self.config.vrrp
+        if (vrrp := self.config.vrrp) is None:
+            return set()
         return {
             TrackId(kind, name)
             for kind in (TrackKind.SCRIPT, TrackKind.CHECK)
-            for name in (unmarked_role_tests(vrrp, kind.value) if vrrp else ())
+            for name in unmarked_role_tests(vrrp, kind.value)
         }
 
     def rise_time(self, track: TrackId) -> float:
@@ -178,11 +179,17 @@ def status_of(track: Track, *, failed: bool) -> Status:
     if track.id.kind is not TrackKind.FILE:
         return Status(well=failed == track.reverse)
     if not track.weight:
-        return Status(well=True, value=int(failed != track.reverse))
+        return _file_status(failed=failed, fails_with_zero=track.reverse)
     weight = -track.weight if track.reverse else track.weight
     if takes_any_number(track):
-        return Status(well=True, value=-weight * ANY_NUMBER * failed)
-    return Status(well=True, value=int(failed == (weight < 0)))
+        return Status(well=True, value=-weight * ANY_NUMBER if failed else 0)
+    return _file_status(failed=failed, fails_with_zero=weight > 0)
+
+
+def _file_status(*, failed: bool, fails_with_zero: bool) -> Status:
+    if fails_with_zero:
+        return Status(well=True, value=0 if failed else 1)
+    return Status(well=True, value=1 if failed else 0)
 
 
 def takes_any_number(track: Track) -> bool:

@@ -67,7 +67,8 @@ class SimulationResult:
         simulation = Simulation(self.part, self.network, order[0])
         for node in order:
             simulation.start(node)
-            self.stable &= simulation.run_until_stable()
+            if not simulation.run_until_stable():
+                self.stable = False
         return simulation.save()
 
     def _play(self, failure: Failure, state: Saved) -> Iterator[Outcome]:
@@ -92,7 +93,7 @@ class SimulationResult:
             members, story = addresses.members, _story(addresses, log)
             before = tuple(member for member in members if member in state.holds)
             primary = simulation.primary if follows_primary(addresses) else None
-            serving = [member for member in members if primary in {None, member.node}]
+            serving = [member for member in members if primary is None or member.node is primary]
             able = [member for member in serving if not failure.disables(member)]
             missing = _missing_services(addresses, before, holders[addresses])
             stranded = self._stranded_gateway(addresses, state.holds, holders)

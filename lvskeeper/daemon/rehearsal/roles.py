@@ -39,7 +39,9 @@ def _of_node(members: list[Member], known: dict[str, bool]) -> list[Track]:
         return alike
     # A peer with keepalived has a script of its own in the place of the check.
     further = [track for track in tracks if track.id.name not in known]
-    return further if len({track.id for track in further}) == 1 else []
+    if len({track.id for track in further}) == 1:
+        return further
+    return []
 
 
 def role_status(track: Track, *, is_primary: bool) -> Status:

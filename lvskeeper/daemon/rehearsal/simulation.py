@@ -94,7 +94,9 @@ class Simulation:
         self.routers = {node: Router.resume(start) for node, start in saved.routers.items()}
         self._now = self._began = saved.now
         self._changed = -inf
-        self.holds, self.primary, self.log = set(saved.holds), saved.primary, {}
+        self.holds = set(saved.holds)
+        self.primary = saved.primary
+        self.log = {}
         self.down.clear()
         self._watching = None
 

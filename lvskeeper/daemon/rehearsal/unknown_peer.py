@@ -29,7 +29,6 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
     tracks = spec.tracks
     if group:
         tracks = in_group(tracks, group.spec.tracks, weights=group.spec.tracking_weight)
-    of_group = frozenset(group.spec.tracks if group else ())
     total = sum(_term(track, failed=False) for track in tracks)
     for track in tracks:
         lowered = total - _term(track, failed=False) + _term(track, failed=True)
@@ -38,7 +37,7 @@ def _demands(member: Member) -> Iterator[tuple[str, str]]:
             continue
         span = f"{fitting[0]} to {fitting[-1]}" if len(fitting) > 1 else str(spec.priority)
         demand = f"only if the peer has the same weights, priority {span} and no nopreempt"
-        if group and track not in of_group:
+        if group and track not in group.spec.tracks:
             demand += ", and if all members of the sync group track it"
         if not spec.preempts:
             demand += ". With nopreempt, its failure on the peer cannot move them here. Use "

@@ -46,7 +46,8 @@ def make_components(shared: Shared, bfd: socket.socket | None) -> tuple[Componen
         ClaimListener(shared),
         PeerQuestions(shared),
     )
-    trackers, sessions = Trackers(shared), BfdSessions(shared, bfd)
+    trackers = Trackers(shared)
+    sessions = BfdSessions(shared, bfd)
     return (
         Scheduling(shared),
         EffectLog(shared),  # an effect is logged before its consequences

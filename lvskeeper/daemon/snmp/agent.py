@@ -170,7 +170,8 @@ class Agent:
             self._keep(self._mibs.release(ROUTER))
         elif isinstance(message, Specs):
             old, new = self._mibs, Mibs(message, self._changes, read_links, self._read_traffic)
-            self._reconnects |= (old.spec.socket, old.subtrees) != (new.spec.socket, new.subtrees)
+            if old.spec.socket != new.spec.socket or old.subtrees != new.subtrees:
+                self._reconnects = True
             self._mibs = new
             for source in self._sources.values():
                 source.expires = -inf

@@ -25,7 +25,8 @@ async def _serve(supervisor: socket.socket, router: socket.socket) -> None:
         with contextlib.suppress(OSError):  # the supervisor has ended, or is stuck
             supervisor.send(msgspec.json.encode(reasons) + b"\n")
 
-    loop, checks = asyncio.get_running_loop(), ServiceChecks(report)
+    loop = asyncio.get_running_loop()
+    checks = ServiceChecks(report)
     loop.set_exception_handler(abort_on_unhandled_error)
     decoder = msgspec.json.Decoder(CheckOrder)
 

@@ -133,7 +133,8 @@ class TrackedProcesses:
         spec, number = track.spec, len(track.pids)
         what = "the command" if _by_command(spec) else "the name (as in `ps -e`)"
         text = f"{number} with {what} {spec.process.partition(' ')[0]}"
-        text += " and these arguments" * (spec.arguments is not None or " " in spec.process)
+        if spec.arguments is not None or " " in spec.process:
+            text += " and these arguments"
         if number < spec.spec.quorum:
             return f"{text}, but the quorum is {spec.spec.quorum}"
         is_over = 0 < spec.spec.quorum_max < number

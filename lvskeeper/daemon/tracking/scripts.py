@@ -262,7 +262,8 @@ class TrackedScripts:
             case _:
                 assert_never(answer)
         self._forget_run(track)
-        now, says_no = asyncio.get_running_loop().time(), end.status in REPLICA_STATUSES
+        now = asyncio.get_running_loop().time()
+        says_no = end.status in REPLICA_STATUSES
         track.machine.on_exit(now, well=end.status == 0, says_no=says_no)
         if not track.late:
             self._report_result(track, end)
@@ -282,7 +283,7 @@ class TrackedScripts:
         if verdict.well is None:
             end = ScriptEnd(error=verdict.reason)
         else:
-            end = ScriptEnd(status=int(not verdict.well), verdict=verdict.reason or "passed")
+            end = ScriptEnd(status=0 if verdict.well else 1, verdict=verdict.reason or "passed")
         self._report_result(track, end)
         self._arm(track)
 

@@ -69,7 +69,8 @@ class VipCheckPrograms(ProgramSet):
         """Return whether *server* has refused packets of *way*'s tunnel since a monotonic time."""
         if way.tunnel is Tunnel.NONE:
             return False
-        protocol = _PROTOCOLS[way.tunnel][len(server) == 16]
+        for_ipv4, for_ipv6 = _PROTOCOLS[way.tunnel]
+        protocol = for_ipv6 if len(server) == 16 else for_ipv4
         port = way.port if way.tunnel is Tunnel.GUE else 0
         key = mapped_address(server) + port.to_bytes(2, "big") + bytes((protocol, 0))
         found = self._maps["refusals"].get(key)

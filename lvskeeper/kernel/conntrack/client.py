@@ -172,8 +172,9 @@ class ConntrackClient:
                 if bytes(address) not in data:
                     continue  # true of most datagrams if the kernel does not filter
                 for kind, number, start, end in messages(data):
-                    if number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR):
-                        found += reply_destination(data, start, end, family) == address
+                    is_entry = number == sequence and kind not in (NLMSG_DONE, NLMSG_ERROR)
+                    if is_entry and reply_destination(data, start, end, family) == address:
+                        found += 1
                 if found >= limit:
                     self._channel.close()  # discard the rest of the dump
                     return limit
@@ -192,7 +193,8 @@ class ConntrackClient:
                     continue
                 for _, _, start, end in messages(data):
                     found = attributes(data, start + FIRST, end)
-                    count += is_injected(found) and _MARKER not in found[TUPLE_ORIGINAL]
+                    if is_injected(found) and _MARKER not in found[TUPLE_ORIGINAL]:
+                        count += 1
         except (NetlinkError, NetlinkLostError, CodecError) as error:
             refuse("connections", error)
         return count

@@ -139,8 +139,10 @@ def recent_entries(timeout: int, seconds: float) -> Iterator[tuple[bool, ListedC
     timeouts = {b"ESTABLISHED": timeout, b"SYN_RECV": FIXED_TIMEOUTS[Protocol.TCP, "SYN_RECV"]}
     for words in map(bytes.split, connection_lines(LISTING_TIMEOUT, WITH_ORIGIN)):
         is_own = words[0] == b"TCP" and words[8] == b"LOCAL" and words[2] != b"0000"
-        if is_own and timeouts.get(words[7], inf) - int(words[9]) <= seconds:
-            yield words[7] == b"SYN_RECV", _read_entry(words)
+        if is_own and (state := words[7]) in timeouts:
+            silence = timeouts[state] - int(words[9])
+            if silence <= seconds:
+                yield state == b"SYN_RECV", _read_entry(words)
 
 
 def servers_of_entries(protocol: Protocol) -> dict[tuple[DestKey, DestKey], DestKey] | None:

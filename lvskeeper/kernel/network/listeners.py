@@ -62,7 +62,8 @@ def _from_netlink(protocol: int, state: int) -> Iterator[tuple[bytes, int]]:
     channel = NetlinkChannel(partial(KernelSocket, protocol=_NETLINK_SOCK_DIAG))
     with contextlib.closing(channel):
         for family, size in _ADDRESS_SIZES.items():
-            number, body = channel.sequence(), _REQUEST.pack(family, protocol, 1 << state)
+            number = channel.sequence()
+            body = _REQUEST.pack(family, protocol, 1 << state)
             request = message(_SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST | NLM_F_DUMP, number, body)
             for data, start, _ in channel.dump(request, number):
                 port, address = _REPLY.unpack_from(data, start + HEADER_SIZE)
@@ -77,7 +78,8 @@ def _from_proc(name: str, state: int) -> Iterator[tuple[bytes, int]]:
     with contextlib.suppress(OSError), path.open(encoding="ascii") as file:
         rows = map(str.split, islice(file, 1, None))
         # The kernel lists TCP's listeners before the connections, which may be millions.
-        for row in takewhile(is_wanted, rows) if state == _LISTEN else filter(is_wanted, rows):
+        wanted = takewhile(is_wanted, rows) if state == _LISTEN else filter(is_wanted, rows)
+        for row in wanted:
             address, _, port = row[1].partition(":")
             words = struct.iter_unpack("!I", bytes.fromhex(address))
             yield b"".join(struct.pack("=I", *word) for word in words), int(port, 16)

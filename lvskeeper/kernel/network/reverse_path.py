@@ -68,8 +68,9 @@ class ReversePathWatch:
         """Return the hosts whose packets are dropped, each with the interface that drops them."""
         self._read()
         strict = sorted(arrival for arrival in self._arrivals if strict_filter(arrival.device))
-        with contextlib.suppress(OperatorError):
-            return dict(_off_route(strict)) if strict else {}
+        if strict:
+            with contextlib.suppress(OperatorError):
+                return dict(_off_route(strict))
         return {}
 
     def _open(self, protocol: int) -> None:

@@ -41,7 +41,8 @@ def causes(virtual: VirtualView) -> Iterator[str]:
     for reason in dict.fromkeys(server.silent for server in silent):
         names = in_words([server.name for server in silent if server.silent == reason])
         has_nat = any(server.forward == "NAT" for server in silent)
-        yield f"clients of {names} wait: {reason}{_NEEDS_GATEWAY * has_nat}"
+        hint = _NEEDS_GATEWAY if has_nat else ""
+        yield f"clients of {names} wait: {reason}{hint}"
     probed = [server.redispatch for server in virtual.servers if server.serving]
     if probed and all(view is not None and view.failure for view in probed):
         yield "no real server accepts the director's probes, although its checks have not failed"

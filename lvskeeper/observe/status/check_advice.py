@@ -77,7 +77,8 @@ def vip_advice(port: Port, vip: str, *, is_listening: bool) -> str:
 
 
 def _for_refusal(refusal: Refusal, port: str, vips: Collection[str]) -> str:
-    probed, listeners = ip_address(refusal.address), [*map(ip_address, refusal.listeners)]
+    probed = ip_address(refusal.address)
+    listeners = [*map(ip_address, refusal.listeners)]
     if not listeners:
         return f"No program listens on {port}: start the service, or correct `connect_port`."
     everywhere = [found.version for found in listeners if found.is_unspecified]

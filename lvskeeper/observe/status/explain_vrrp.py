@@ -132,7 +132,10 @@ def priority_text(instance: InstanceView) -> str:
         return f"{LOWEST} instead of {instance.base}, because it offers its role to a peer"
     if not instance.terms:
         return str(instance.priority)
-    terms = "".join(f" {'+-'[t.value < 0]} {abs(t.value)} ({t.name})" for t in instance.terms)
+    terms = ""
+    for term in instance.terms:
+        sign = "-" if term.value < 0 else "+"
+        terms += f" {sign} {abs(term.value)} ({term.name})"
     return f"{instance.priority} = {instance.base}{terms}"
 
 

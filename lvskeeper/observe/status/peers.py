@@ -62,7 +62,8 @@ def peer_roles(snapshot: Snapshot) -> list[PeerRole]:
 
 def _role(instance: NodeInstance) -> tuple[str, str, str]:
     """Return the state, the obstacle and the remark."""
-    state, failed = instance.role, [f"{name} fails" for name in instance.failures or ()]
+    state = instance.role
+    failed = [f"{name} fails" for name in instance.failures or ()]
     if instance.lacks and not (failed or instance.faults):
         obstacle = f"its file lacks {in_words(instance.lacks)}"
         return state, obstacle, obstacle
@@ -83,7 +84,8 @@ def _remark_on_healthy(instance: NodeInstance) -> str:
         return "is starting or stopping" if instance.state == "INIT" else ""
     if instance.second_primary_for is not None:
         return "is a second primary"
-    if waits := "it is handed over" if instance.handed_over else instance.waits:
+    waits = "it is handed over" if instance.handed_over else instance.waits
+    if waits:
         return f"takes over only if the master fails, because {waits}"
     unknown = ", but its version reports no failed checks" if instance.failures is None else ""
     return f"could take over{unknown}"

@@ -7,7 +7,9 @@ from lvskeeper.observe.views.router import InstanceView
 
 
 def _peers(instance: InstanceView, cluster: ClusterSummary | None) -> dict[str, NodeInstance]:
-    nodes = (node for node in cluster.nodes if node.name != cluster.own) if cluster else ()
+    if cluster is None:
+        return {}
+    nodes = (node for node in cluster.nodes if node.name != cluster.own)
     reports = ((node.name, node.instances or {}) for node in nodes)
     return {name: has[instance.name] for name, has in reports if instance.name in has}
 
@@ -23,6 +25,8 @@ def other_primaries(
     """Yield each primary beside this machine's, and for how long there have been two."""
     if instance.second_primary_for is not None:
         yield instance.master, instance.second_primary_for
-    for name, peer in _peers(instance, cluster).items() if instance.held else ():
+    if not instance.held:
+        return
+    for name, peer in _peers(instance, cluster).items():
         if peer.second_primary_for is not None:
             yield name, peer.second_primary_for

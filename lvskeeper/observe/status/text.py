@@ -413,12 +413,17 @@ def check_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Sect
     return Section("Checks", head, rows, age)
 
 
-def _vrrp_check_row(track: TrackView, delay: float, *, wide: bool) -> list[str]:
-    state = "unknown" if track.well is None else "up" if track.well else "DOWN"
+def _vrrp_check_state(track: TrackView) -> str:
     if track.is_replica:
-        state = "replica"
-    elif track.cannot_run and track.well is not None:
-        state = f"unknown (counts as {state.lower()})"
+        return "replica"
+    if track.well is None:
+        return "unknown"
+    state = "up" if track.well else "DOWN"
+    return f"unknown (counts as {state.lower()})" if track.cannot_run else state
+
+
+def _vrrp_check_row(track: TrackView, delay: float, *, wide: bool) -> list[str]:
+    state = _vrrp_check_state(track)
     probed = "not yet" if track.age is None else f"{format_age(track.age + delay)} ago"
     row = [f"vrrp_{track.name}", "", state, "", probed, "", ""]
     if wide:

@@ -57,7 +57,8 @@ def count(number: int, thing: str) -> str:
 
 def in_words(names: Sequence[str], *, shown: int = 3) -> str:
     """Return the first *names*, and the number of the others; a single other one is named."""
-    shown += shown > 1 and len(names) == shown + 1
+    if shown > 1 and len(names) == shown + 1:
+        shown += 1
     more = len(names) - shown
     text = ", ".join(names[:shown])
     return f"{text} and {more} more" if more > 0 else text

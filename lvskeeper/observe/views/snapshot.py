@@ -257,7 +257,8 @@ class Snapshot(msgspec.Struct, frozen=True):
         """The problems that the processes have found, except in the IPVS table."""
         director = self.director.refusals if self.director else ()
         others = tuple(found for found in self.daemon.refusals if found not in director)
-        return director + (self.router.refusals if self.router else ()) + others
+        router = self.router.refusals if self.router else ()
+        return director + router + others
 
     def with_cluster(self, cluster: ClusterSummary | None) -> "Snapshot":
         """Return it with *cluster*, which may know of a second master that sends no adverts."""

@@ -122,7 +122,12 @@ def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, 
         other = own._replace(lost_links=own.lost_links + theirs.report.failed - len(lost))
     else:
         lost, other = [link for link in links if not link.is_whole], theirs.detail.condition.reach
-    direction = (other < own) - (other > own)
+    if other < own:
+        direction = 1
+    elif other > own:
+        direction = -1
+    else:
+        direction = 0
     if direction != found.direction:
         found.direction, found.since, found.confirmations = direction, now, 0
     # The better side must have passed its test after the failure began: it may only be slower to

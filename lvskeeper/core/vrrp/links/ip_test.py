@@ -115,5 +115,6 @@ class IpTest:
             self._requested, self._is_refuted = inf, False
         elif requested > max(self._since, self._peer_answered):
             self._requested = min(self._requested, requested)
-            self._is_refuted |= requested - self._requested >= REPLY_TIMEOUT
+            if requested - self._requested >= REPLY_TIMEOUT:
+                self._is_refuted = True
         self._was_mute = self._is_refuted and (mute or self._was_mute)

@@ -136,12 +136,14 @@ class Peer:
             reported = Reported(report, detail, now)
             for number in report.instances:
                 known = self._reports.get(number)
-                self.has_news |= known is None or known.state != reported.state
+                if known is None or known.state != reported.state:
+                    self.has_news = True
                 self._reports[number] = reported
             if detail is not None:
                 self.numbers.update(zip(detail.second_numbers, report.instances, strict=False))
         for copy in heartbeat.adverts:
-            self.has_news |= self.sources.get(copy.instance) != copy.source
+            if self.sources.get(copy.instance) != copy.source:
+                self.has_news = True
             self.sources[copy.instance] = Address(copy.source)
         return True
 

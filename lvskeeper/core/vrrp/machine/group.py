@@ -206,8 +206,10 @@ def _shared_faults(group: SyncGroup) -> Iterator[tuple[MemberCondition, Fault, b
     impaired = sum(count for condition, count in conditions.items() if condition.impaired)
     idle = all(condition.refused for condition in conditions)
     for condition in conditions:
-        yield condition, group.fault, idle or faulty > condition.faulty
-        yield condition, group.impairment, impaired > condition.impaired
+        others_faulty = faulty - 1 if condition.faulty else faulty
+        others_impaired = impaired - 1 if condition.impaired else impaired
+        yield condition, group.fault, idle or others_faulty > 0
+        yield condition, group.impairment, others_impaired > 0
 
 
 def _faults_spread(group: SyncGroup) -> MemberEvents:

@@ -51,4 +51,5 @@ def continue_as_backup(state: InstanceState, silence: Silence, now: float) -> No
     """Give an instance that has just left FAULT the rest of its timer."""
     state.deadline = max(silence.proven_at, now + skew_time(3, state.priority, MAX_PROMOTION_DELAY))
     if silence.has_resigned:
-        state.cause, state.previous_master = Cause.PRIORITY_ZERO, silence.master
+        state.cause = Cause.PRIORITY_ZERO
+        state.previous_master = silence.master

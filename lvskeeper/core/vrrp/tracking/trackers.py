@@ -153,7 +153,9 @@ class ScriptTracker:
             elif self._running:
                 actions.append(ScriptAction.SKIP)
             else:
-                self._running, self._granted, self._began = True, False, now
+                self._running = True
+                self._granted = False
+                self._began = now
                 if not self._spec.ends_itself:
                     self._end = (now + self._spec.limit, ScriptAction.TERMINATE)
                 actions.append(ScriptAction.RUN)
@@ -188,14 +190,20 @@ class ScriptTracker:
         """
         if not self._running:
             raise IllegalTransitionError("a result, but no script is running")
-        was_awaited, self._is_awaited = self._is_awaited, False
-        self._running, self._seconds = False, now - self._began
+        was_awaited = self._is_awaited
+        self._is_awaited = False
+        self._running = False
+        self._seconds = now - self._began
         is_in_time = self._spec.ends_itself or (
             self._end and self._end[1] is ScriptAction.TERMINATE
         )
         if is_in_time and (well is not None or self._spec.primary_only):
-            is_replica = says_no and self._spec.primary_only
-            self._count(HEALTHY if well else REPLICA if is_replica else FAILED)
+            if well:
+                self._count(HEALTHY)
+            elif says_no and self._spec.primary_only:
+                self._count(REPLICA)
+            else:
+                self._count(FAILED)
         elif is_in_time and self._status.well is None:
             self._status = FAILED if self._spec.init_fail else IMPAIRING
         self._end = None
@@ -207,7 +215,8 @@ class ScriptTracker:
     def forget_success(self) -> None:
         """Count as if it had never run, because it cannot run until an operator acts."""
         if self._status.well and not self._spec.primary_only:
-            self._status, self._row = IMPAIRING, 0
+            self._status = IMPAIRING
+            self._row = 0
 
     def _count(self, result: Status) -> None:
         well = result.well
@@ -221,7 +230,8 @@ class ScriptTracker:
         needed = self._spec.rise if well else self._spec.fall
         is_first = self._status in {UNKNOWN, IMPAIRING} and not (well and self._spec.init_fail)
         if is_first or self._row >= needed:
-            self._status, self._row = result, 0
+            self._status = result
+            self._row = 0
 
 
 @final

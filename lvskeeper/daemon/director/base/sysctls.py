@@ -257,29 +257,43 @@ def wanted_sysctls(spec: DirectorSpec, traits: Traits, connections: int) -> Want
 def _wanted(
     spec: DirectorSpec, needs: _Needs, timeouts: Timeouts, connections: int, *, firewalled: bool
 ) -> WantedSysctls:
-    needed = required_for_fullnat(needs.families, cookies=needs.cookies)
-    needed += required_for_replies(needs.forwards)
-    needed += (ASYMMETRIC,) if needs.shares else ()
-    needed += (RESETS,) if needs.resets else ()
-    needed += (COPIES,) if needs.copies else ()
-    needed += (EVENTS,) if needs.delays else ()
-    needed += _required_by_sync(spec, needs, timeouts, firewalled=firewalled)
-    needed += (CHECKSUMS,) if needs.checksums else ()
-    needed += (TEMPLATES,) if spec.expires_templates else ()
-    needed += needs.datagrams + needs.redispatch
-    names = {item.name for item in needed}
-    needed += tuple(item for item in needs.fast_path if item.name not in names)
+    needed = _required_by_services(spec, needs, timeouts, firewalled=firewalled)
     # Sysctls that a service requires have priority over `ipvs_sysctls`.
     taken = {item.name for item in needed}
     configured = tuple(item for item in _configured(spec) if item.name not in taken)
     if firewalled and VISIBLE.name not in {*taken, *(item.name for item in configured)}:
         needed += (VISIBLE,)
-    return WantedSysctls(
-        needed,
-        () if needs.native else _required_by_copies(spec, timeouts.tcp),
-        recommended_for_fullnat(connections) if needs.families else (),
-        configured,
-    )
+    advised: tuple[Requirement, ...] = ()
+    if not needs.native:
+        advised = _required_by_copies(spec, timeouts.tcp)
+    recommended: tuple[Requirement, ...] = ()
+    if needs.families:
+        recommended = recommended_for_fullnat(connections)
+    return WantedSysctls(needed, advised, recommended, configured)
+
+
+def _required_by_services(
+    spec: DirectorSpec, needs: _Needs, timeouts: Timeouts, *, firewalled: bool
+) -> tuple[Requirement, ...]:
+    needed = list(required_for_fullnat(needs.families, cookies=needs.cookies))
+    needed += required_for_replies(needs.forwards)
+    if needs.shares:
+        needed.append(ASYMMETRIC)
+    if needs.resets:
+        needed.append(RESETS)
+    if needs.copies:
+        needed.append(COPIES)
+    if needs.delays:
+        needed.append(EVENTS)
+    needed += _required_by_sync(spec, needs, timeouts, firewalled=firewalled)
+    if needs.checksums:
+        needed.append(CHECKSUMS)
+    if spec.expires_templates:
+        needed.append(TEMPLATES)
+    needed += needs.datagrams + needs.redispatch
+    names = {item.name for item in needed}
+    needed += (item for item in needs.fast_path if item.name not in names)
+    return tuple(needed)
 
 
 def _required_by_sync(
@@ -290,7 +304,9 @@ def _required_by_sync(
     needed = required_for_sync(0 if needs.fast_path else shortest)
     if needs.syncs:
         return needed
-    return _unconfigured(needed, spec) if needs.untracked_nat and not firewalled else ()
+    if needs.untracked_nat and not firewalled:
+        return _unconfigured(needed, spec)
+    return ()
 
 
 def _configured(spec: DirectorSpec) -> Iterator[Requirement]:
@@ -347,8 +363,9 @@ def _required_by_copies(spec: DirectorSpec, present: int) -> tuple[Requirement, 
     idle = min(max(spec.timeouts.tcp, present, TCP_TIMEOUT), MAX_COPY_TIMEOUT)
     if not (spec.state_sync and spec.state_sync.tracks):
         return ()
-    # `copy_after` even needs the events.
-    return required_for_copies(idle) + (() if spec.state_sync.copy_after else (EVENTS,))
+    if spec.state_sync.copy_after:  # it even needs the events, so they are no mere advice
+        return required_for_copies(idle)
+    return (*required_for_copies(idle), EVENTS)
 
 
 def _required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:

@@ -225,7 +225,8 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         """Probe the queued servers, and report each mismatch once until it changes or ends."""
         self._probe_wanted.clear()
         while group := list(self._questions)[:MAX_CONCURRENT_PROBES]:
-            questions, spec = [self._questions.pop(key) for key in group], self._director.spec
+            questions = [self._questions.pop(key) for key in group]
+            spec = self._director.spec
             try:
                 found = await asyncio.gather(*(question.run() for question in questions))
             except OSError:

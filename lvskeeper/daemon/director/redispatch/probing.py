@@ -115,7 +115,8 @@ class Probing:
         if self.suspects.changes != self._changes:
             self._find_unresponsive()
             news = True
-        news |= self._mark_suspects(now, all_of_them=news)
+        if self._mark_suspects(now, all_of_them=news):
+            news = True
         self._start_checks()
         if self._servers.index.by_target or self.suspects.failing or self._reported:
             self.is_needed.set()

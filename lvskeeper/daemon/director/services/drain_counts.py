@@ -134,7 +134,8 @@ class DrainCounts:
     def _left(self, virtual: VirtualServerSpec, server: DestKey, sums: Counter[str]) -> Left:
         subject, entries = Subject(virtual.name, server), sums["entries"]
         listing = self._listed.get(subject)
-        listed, unclosed = listing.of_clients if listing else Open(), entries
+        listed = listing.of_clients if listing else Open()
+        unclosed = entries
         if listing:  # it can miss entries
             established = sums["active"] - listed.handshakes - listing.probes
             unclosed = min(entries, max(listed.connections, established))
@@ -144,8 +145,12 @@ class DrainCounts:
         packets = None if listing else sums["packets"]
         if self._tracked and is_complete and _is_tracked(virtual, server):
             # IPVS misses the end of a connection that has moved, and renewals hide its silence.
-            unclosed, silence, packets = min(unclosed, tracked.connections), tracked.silence, None
-        silence = min(silence - FAST_PATH_GAP * virtual.fast_path, self._longest_silence)
+            unclosed = min(unclosed, tracked.connections)
+            silence = tracked.silence
+            packets = None
+        if virtual.fast_path:
+            silence -= FAST_PATH_GAP
+        silence = min(silence, self._longest_silence)
         is_known = is_complete and (packets is None or read_number(RUN_ESTIMATION) != 0)
         is_tcp = all(key.protocol is Protocol.TCP and not key.fwmark for key in virtual.keys)
         # Take the maximum, not the sum: conntrack also has most of the connections of IPVS.

@@ -336,9 +336,10 @@ class IpvsTable:
                     await self._apply(after, set())
 
     def _adds_unwanted(self, step: Operation) -> bool:
+        if not isinstance(step, AddDest):
+            return False
         entry = self._desired.get(step.service)  # a reload may just have removed it
-        wanted = entry.destinations if entry else {}
-        return isinstance(step, AddDest) and step.destination.key not in wanted
+        return entry is None or step.destination.key not in entry.destinations
 
     async def _own_services(self) -> dict[ServiceKey, Service]:
         """Return the services of a dump, with all owned ones that the kernel has."""

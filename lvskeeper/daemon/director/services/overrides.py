@@ -381,8 +381,12 @@ class Overrides:
     def _silence(self, virtual: str, servers: Iterable[DestKey]) -> float | None:
         found = [self.book.silence(virtual, server) for server in servers]
         known = [silence for silence in found if silence is not None]
-        least = min(known, default=inf)
-        return round(least, 1) if len(known) == len(found) and least < inf else None
+        if not known or len(known) < len(found):
+            return None
+        least = min(known)
+        if least == inf:  # no connection is listed
+            return None
+        return round(least, 1)
 
     def _service_of(self, virtual: VirtualServerSpec, kernel: "_Kernel") -> Service:
         """Return how *kernel* handles the remaining connections of drained servers of *virtual*."""

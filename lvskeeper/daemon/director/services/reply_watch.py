@@ -104,7 +104,7 @@ class ReplyWatch:
             if new[_OUT] > old[_OUT] and (active or not streams) and (key, name) not in suspects:
                 replied = True  # the usual case; the detector takes ten times as long
                 continue
-            replied |= self._detector.on_change(
+            serves = self._detector.on_change(
                 (key, name),
                 Traffic(*old),
                 Traffic(*new),
@@ -113,6 +113,8 @@ class ReplyWatch:
                 streams=streams,
                 ipv4=key.family is Family.INET,
             )
+            if serves:
+                replied = True
         if replied:
             self._replied[self._names[key]] = started
         self._known[key] = after

@@ -483,7 +483,8 @@ class VirtualServers:
     async def idle(self, leaving: Mapping[str, Collection[DestKey]]) -> dict[ServiceKey, Entry]:
         """Return all real servers that do not serve or are *leaving*, with weight 0."""
         found: dict[ServiceKey, Entry] = {}
-        time_slice, loop = TimeSlice(), asyncio.get_running_loop()
+        time_slice = TimeSlice()
+        loop = asyncio.get_running_loop()
         for item in list(self):
             serving = item.serving(loop.time())
             found |= idle_entries(item.spec, serving, leaving.get(item.spec.name, ()))

@@ -90,8 +90,8 @@ class AddressMoves(Component):
     @override
     def on_other_addresses(self, runtime: InstanceRuntime) -> None:
         key, listed = runtime.key, runtime.last_advert.addresses if runtime.last_advert else ()
-        moved = any(self._owners.get((key.interface, address), key) != key for address in listed)
-        self._moving |= moved
+        if any(self._owners.get((key.interface, address), key) != key for address in listed):
+            self._moving = True
         self._continue_soon()
 
     @override
@@ -168,7 +168,8 @@ class AddressMoves(Component):
             runtime.set_moving(awaited, kept)
             self._report(runtime)
             self._hold_back(runtime, elsewhere, now)
-            self._moving |= bool(awaited or kept)
+            if awaited or kept:
+                self._moving = True
         return changed
 
     def _listings(self, now: float) -> Iterator[tuple[tuple[InstanceKey, OnLink], _Listing]]:

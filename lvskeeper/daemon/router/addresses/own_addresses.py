@@ -68,10 +68,13 @@ class VirtualAddresses:
                     size = len(stray.address)
                     is_only = size not in sizes and self._may_be_own(stray, device)
                     if at_start is not None and device not in self._interfaces:
-                        is_only &= stray.address in at_start
-                    sizes.update([size] * is_only)
+                        is_only = is_only and stray.address in at_start
                     held = HeldAddress(stray.address, stray.prefix, device)
-                    (kept if is_only else removed).append(held)
+                    if is_only:
+                        sizes.add(size)
+                        kept.append(held)
+                    else:
+                        removed.append(held)
         return removed, kept
 
     def _may_be_own(self, present: PresentAddress, device: str) -> bool:

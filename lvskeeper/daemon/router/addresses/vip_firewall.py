@@ -61,7 +61,8 @@ class VipFirewallManager(Component):
         """Restore the table whenever another program changes the ruleset."""
         while True:
             changed = await self._watch.changed(POLL_INTERVAL if self._must_poll else None)
-            self._pending |= changed and not any(self._wanted)  # a restored ruleset may hold a copy
+            if changed and not any(self._wanted):
+                self._pending = True  # a restored ruleset may hold a copy
             if not await self._retrying.guarded("table", self._renew):
                 await asyncio.sleep(POLL_INTERVAL)
             elif changed:

@@ -462,12 +462,13 @@ class VipManager:
                 continue
             before = self._refusals.fault(owner)
             if owner in self._installer.held:
-                changed |= (
-                    self._update_fault(owner, self._installer.restore(owner).refusals) != before
-                )
-                continue
-            wanted = self._refusals.to_try(owner, self._wanted(runtime.config, runtime.addresses))
-            changed |= self._update_fault(owner, self._installer.try_out(wanted)) != before
+                after = self._update_fault(owner, self._installer.restore(owner).refusals)
+            else:
+                wanted = self._wanted(runtime.config, runtime.addresses)
+                to_try = self._refusals.to_try(owner, wanted)
+                after = self._update_fault(owner, self._installer.try_out(to_try))
+            if after != before:
+                changed = True
         return changed
 
     def close(self) -> None:

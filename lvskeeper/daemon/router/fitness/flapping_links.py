@@ -44,4 +44,7 @@ class FlappingLinks(Component):
     def _links_of(self, key: InstanceKey) -> set[str]:
         config, tracks = self._instances.runtimes[key].config, self._instances.core.tracks(key)
         names = {track.id.name for track, _ in tracks if track.id.kind is TrackKind.INTERFACE}
-        return names.union(config.other_links.values(), [key.interface] * config.track_primary)
+        names.update(config.other_links.values())
+        if config.track_primary:
+            names.add(key.interface)
+        return names

@@ -166,13 +166,14 @@ class HandoverOrders(Component):
 
     def _without_primary(self, names: Collection[str]) -> Iterator[str]:
         """Yield a doubt if the database may be about to promote this machine."""
-        now, instances = self._loop.time(), self._instances
-        lacking = [
-            machine.spec.name
-            for machine in map(instances.machines.__getitem__, self._chosen(names))
-            if machine.spec.primary_only and not instances.runtimes[machine.key].living_master(now)
-            if machine.state is State.INIT or is_replica(instances.unit(machine.key))
-        ]
+        now = self._loop.time()
+        lacking = []
+        for key in self._chosen(names):
+            machine = self._instances.machines[key]
+            if not machine.spec.primary_only or self._instances.runtimes[key].living_master(now):
+                continue
+            if machine.state is State.INIT or is_replica(self._instances.unit(key)):
+                lacking.append(machine.spec.name)
         if lacking:
             yield f"no master advertises {in_words(lacking)}, so the database may need this replica"
 

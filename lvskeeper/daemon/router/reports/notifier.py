@@ -137,9 +137,11 @@ class VrrpNotifier:
             self._masters.add(name)
         else:
             self._masters.discard(name)
-        count, leads = len(self._masters), followed in self._masters
+        count = len(self._masters)
+        leads = followed in self._masters
+        has_others = any(master != followed for master in self._masters)
         is_alone = count >= len(self._spec.instances)
-        role = SyncRole(leads, others=count > leads, alone=is_alone, masters=count)
+        role = SyncRole(leads, others=has_others, alone=is_alone, masters=count)
         if followed and (name == followed or role != self._role):
             self._role = role
             self._send(role)
@@ -262,8 +264,10 @@ class VrrpNotifier:
         for argv, keyword in keywords.items():
             self._started.setdefault(subject, {}).pop(keyword, None)
             self._started[subject][keyword] = argv
-        # The scripts of the other states often fail because there is nothing to stop.
-        self._keywords[subject] = keywords if word == "MASTER" else {}
+        if word == "MASTER":
+            self._keywords[subject] = keywords
+        else:  # these scripts often fail because there is nothing to stop
+            self._keywords[subject] = {}
         self._failures[subject] = {}
         self._scripts.submit(subject, scripts, facts, passing=False)
 

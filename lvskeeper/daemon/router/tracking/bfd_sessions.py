@@ -2,7 +2,6 @@
 
 import socket
 from collections.abc import Callable, Iterable, Mapping
-from math import inf
 from typing import TYPE_CHECKING, Final, final
 
 from msgspec.structs import replace
@@ -76,7 +75,8 @@ class BfdSessions(Component):
     def is_doubted(self, track: TrackId, now: float) -> bool:
         if track.kind is not TrackKind.BFD or self._client is None:
             return False
-        return now < self._client.overdue.down_at.get(track.name, -inf) + REPORT_TIMEOUT
+        down_at = self._client.overdue.down_at.get(track.name)
+        return down_at is not None and now < down_at + REPORT_TIMEOUT
 
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:

@@ -26,7 +26,8 @@ class PrimaryLog(Component):
         before, self._logged = self._logged, {}
         for key, machine in self._instances.machines.items():
             if machine.spec.primary_only:
-                logged, found = before.get(key, 1), self._primaries(machine, now)
+                logged = before.get(key, 1)
+                found = self._primaries(machine, now)
                 self._logged[key] = logged if found is None else found
                 if self._logged[key] != logged:
                     self._emit(VrrpPrimaries(machine.spec.name, self._logged[key]))

@@ -95,8 +95,8 @@ class Trackers(Component):
         match item:
             case news.ScriptTurned(name, well, end, is_replica):
                 detail = ": ".join(filter(None, (str(end), end.output)))
-                status = "well" if well else "replica" if is_replica else "failed"
-                self._report_track(kind, name, status, detail)
+                failure = "replica" if is_replica else "failed"
+                self._report_track(kind, name, "well" if well else failure, detail)
             case news.ScriptEndChanged(name, before, end):
                 self._report_track(kind, name, "", f"now {end}, before {before}")
             case news.ScriptSkipped(name, seconds, started):

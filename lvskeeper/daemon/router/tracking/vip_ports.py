@@ -68,7 +68,9 @@ class VipPorts(Component):
 
     def __init__(self, shared: Shared, trackers: Component) -> None:
         super().__init__(shared)
-        self._client, self._links, self._trackers = shared.checks, shared.links, trackers
+        self._client = shared.checks
+        self._links = shared.links
+        self._trackers = trackers
         self._ports: Final = ServedPorts()
         self._watched: list[InstanceRuntime] = []
         """The instances whose VIPs are meant for the programs of this machine."""
@@ -87,12 +89,16 @@ class VipPorts(Component):
 
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
-        runtimes = () if spec.has_virtual_servers else self._instances.runtimes.values()
+        runtimes: list[InstanceRuntime] = []
+        if not spec.has_virtual_servers:
+            runtimes += self._instances.runtimes.values()
         self._watched = [runtime for runtime in runtimes if not runtime.config.drops_packets]
         self._dropping = [runtime for runtime in runtimes if runtime.config.drops_packets]
-        old, self._checked = self._checked, {check.name: _Checked(check) for check in spec.checks}
+        old = self._checked
+        self._checked = {check.name: _Checked(check) for check in spec.checks}
         for name, checked in self._checked.items():
-            checked.failures = old[name].failures if name in old else {}
+            if name in old:
+                checked.failures = old[name].failures
         for runtime in self._watched:
             for track, _ in self._instances.tracks(runtime.key):
                 if track.id.kind is TrackKind.CHECK and not track.reverse:
@@ -130,10 +136,12 @@ class VipPorts(Component):
         for event in self._findings():
             name = event.instance
             if isinstance(event, VipNotServed):
-                kind, text, hint = ProblemKind.VIP_NOT_SERVED, event.reason, event.hint
+                kind = ProblemKind.VIP_NOT_SERVED
+                text, hint = event.reason, event.hint
             else:
+                kind = ProblemKind.VIP_PORT_GONE
                 text = f"nothing listens on {event.port} at {event.address} any more"
-                kind, hint = ProblemKind.VIP_PORT_GONE, ""
+                hint = ""
             yield ProblemView.of(kind, text, hint, name, keyword=f"instance {name}")
 
     def _read(self, now: float) -> None:
@@ -170,7 +178,8 @@ class VipPorts(Component):
 
     def _is_well(self, master: InstanceRuntime) -> bool:
         """Return whether all its trackers pass; otherwise they have a problem of their own."""
-        tracking, now = self._instances.machines[master.key].tracking, self._loop.time()
+        tracking = self._instances.machines[master.key].tracking
+        now = self._loop.time()
         tracks = (track.id for track, _ in self._instances.tracks(master.key))
         is_doubted = any(self._trackers.is_doubted(track, now) for track in tracks)
         return not (tracking.impairments or tracking.losses or tracking.waiting or is_doubted)

@@ -30,7 +30,8 @@ class Announcer:
     def plan(self, key: InstanceKey, occasion: Occasion, now: float) -> None:
         """Plan the announcements of the instance *key* for *occasion*."""
         runtime = self._instances.runtimes[key]
-        spec, vmacs = runtime.config.spec.announce, runtime.config.virtual_macs
+        spec = runtime.config.spec.announce
+        vmacs = runtime.config.virtual_macs
         self._planner.announce(key, spec, runtime.places, occasion, now, vmacs=vmacs)
 
     def stop(self, key: InstanceKey) -> None:
