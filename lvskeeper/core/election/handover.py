@@ -35,7 +35,7 @@ class Terms(NamedTuple):
 
 
 class _Form(NamedTuple):
-    """How well a peer is: the priority that it has lost, and the one that it has."""
+    """How well a peer is: its loss of priority, and its present priority."""
 
     loss: int
     priority: int
