@@ -12,8 +12,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
-from falling_counts import ROOT, compare
-
+ROOT: Final = Path(__file__).parents[1]
 WAITS: Final = re.compile(
     r"wait.*|.*until.*|run|check_output|check_call|communicate|join|create_connection"
 )
@@ -84,5 +83,25 @@ def count() -> Counter[str]:
     return found
 
 
+def main() -> int:
+    """Report each folder that is above its limit; return the exit status.
+
+    With `--write`, store the counts as the new limits if none is above, or if there is no file.
+    """
+    lines = LIMITS.read_text(encoding="utf-8").splitlines() if LIMITS.exists() else []
+    limits = {folder: int(number) for folder, number in map(str.split, lines)}
+    found = count()
+    above = {folder: n for folder, n in found.items() if n > limits.get(folder, 0)}
+    if "--write" in sys.argv and (not above or not lines):
+        LIMITS.write_text("".join(f"{folder} {n}\n" for folder, n in sorted(found.items())))
+        return 0
+    for folder, number in above.items():
+        print(
+            f"{folder}: {number} fixed sleeps and literal time limits,"
+            f" {limits.get(folder, 0)} allowed (CONTRIBUTING.md)"
+        )
+    return 1 if above else 0
+
+
 if __name__ == "__main__":
-    sys.exit(compare(count(), LIMITS, "fixed sleeps and literal time limits"))
+    sys.exit(main())
