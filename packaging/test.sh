@@ -26,7 +26,7 @@ slowest=(
     tests/lab/demo/test_own_kernel.py
     tests/chaos/test_trials.py tests/e2e/fullnat/test_ebpf_networks.py
     tests/e2e/pair/test_{example_pair,state_sync}.py tests/e2e/fullnat/test_under_requests.py
-    tests/e2e/keepalived/test_snmp.py tests/kernel/ipvs/test_client_kernel.py
+    tests/versus_keepalived/snmp/test_snmp.py tests/kernel/ipvs/test_client_kernel.py
     tests/e2e/{processes/test_refused_starts,defence/test_syn_rate,processes/test_systemd_units}.py
     tests/e2e/{fullnat/test_fast_path,pair/test_joined_pair,defence/test_firewalls}.py
     tests/e2e/{processes/test_no_fork,observe/test_secrets,defence/test_access}.py

@@ -88,9 +88,13 @@ LINKS = (
     "tests/sim/test_silent_links.py::test_random_schedules_end_with_one_master_that_has_its_links"
 )
 COMMANDS = (
-    "LVSKEEPER_SEED={seed} LVSKEEPER_COMMANDS={size} pytest tests/as_keepalived/test_scripts.py"
+    "LVSKEEPER_SEED={seed} LVSKEEPER_COMMANDS={size} pytest "
+    "tests/versus_keepalived/script_commands/test_scripts.py"
 )
-TWINS = "LVSKEEPER_SEED={seed} LVSKEEPER_TWINS={size} pytest tests/twins/test_random_files.py"
+TWINS = (
+    "LVSKEEPER_SEED={seed} LVSKEEPER_TWINS={size} pytest "
+    "tests/versus_keepalived/vrrp/test_random_files.py"
+)
 COPIES = "chaos.copies --seed {seed} --minutes {size} FNAT NAT"
 CHAOS = "chaos --seed {seed} --count {size}"
 SHARES = 4
@@ -136,17 +140,17 @@ PARTS = (
     )),
     Part("keepalived", "the drop-in, what must equal keepalived", (
         Search("twins", TWINS, 100, 500),
-        Search("services", "differential {seed} {size}", 100, 500, Load.WAITS),
-        Files("cases", "as_keepalived/* differential/* twins/* e2e/keepalived/*"),
+        Search("services", "versus_keepalived.checks {seed} {size}", 100, 500, Load.WAITS),
+        Files("cases", "versus_keepalived/* e2e/migration/* e2e/checks/test_agents.py"),
     )),
     Part("scripts", "how and when scripts run", (
-        Search("timelines", "timelines {seed} {last}", 16, 100),
+        Search("timelines", "versus_keepalived.script_timing {seed} {last}", 16, 100),
         Search("commands", f"{COMMANDS} -m 'not ipvs'", 200, 500),
         Search("commands-vm", f"{COMMANDS} -m ipvs", 200, 500, in_vm=True),
     )),
     Part("parser", "keywords, the parser", (
         Search("fuzz", "fuzz {size} --seed {seed}", 200_000, 1_000_000),
-        Files("files", "config/*", load=Load.ONE_PROCESSOR),
+        Files("files", "config/* versus_keepalived/config/*", load=Load.ONE_PROCESSOR),
     )),
     Part("schedules", "VRRP's state machine", (
         Search("half-1", f"{SCHEDULES} -k '{HALF}'", 4000, 34_000),

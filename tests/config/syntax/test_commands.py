@@ -1,4 +1,4 @@
-"""How the line of a command is read; as_keepalived/test_scripts.py compares it with keepalived."""
+"""How the line of a command is read; versus_keepalived/script_commands compares it."""
 
 import re
 

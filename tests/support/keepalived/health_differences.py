@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from differential.explained import EXPLAINED
 from support.keepalived.quorum_cases import CASES, Case, Step, configured
+from versus_keepalived.checks.explained import EXPLAINED
 
 _INTRO: Final = """\
 ## Health of real servers
@@ -65,7 +65,7 @@ _DIFFERENCES: Final = (
 )  # fmt: skip
 
 _CASES: Final = """\
-# The cases of tests/e2e/keepalived/test_quorum_cases.py
+# The cases of tests/versus_keepalived/checks/test_quorum_cases.py
 
 Each row is a step. It shows which real servers are up, then what each program does; `=` means the
 same as keepalived.

@@ -1,7 +1,7 @@
 """Cases of quorums and sorry servers: what keepalived makes of each, and what lvskeeper does.
 
 Real keepalived and lvskeeper play them side by side
-(``tests/e2e/keepalived/test_quorum_cases.py``), the pure machine plays them alone
+(``tests/versus_keepalived/checks/test_quorum_cases.py``), the pure machine plays them alone
 (``tests/core/health/test_quorum_cases.py``), and the manual shows them.
 All cases stand in one configuration: each is a virtual server with an address of its own.
 

@@ -1,0 +1,1 @@
+"""Gives keepalived and lvskeeper the same input, and compares what they do."""

@@ -1,0 +1,1 @@
+"""keepalived's options and signals, and the programs that drive it with them."""

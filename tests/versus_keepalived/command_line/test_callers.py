@@ -1,0 +1,51 @@
+"""The programs that drive keepalived get the same from lvskeeper under that name."""
+
+import ctypes
+import os
+import subprocess
+import sys
+import sysconfig
+from pathlib import Path
+
+import pytest
+
+from versus_keepalived.command_line.callers import OWN, PROGRAM, ROOT, SHARED
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.cold,
+    pytest.mark.skipif(not Path(PROGRAM).exists(), reason="keepalived is not installed"),
+]
+
+
+@pytest.fixture(scope="module")
+def launcher(tmp_path_factory):
+    try:
+        ctypes.CDLL(sysconfig.get_config_var("INSTSONAME"), os.RTLD_LAZY)
+    except OSError as error:
+        pytest.skip(f"this Python has no shared library: {error}")
+    program = tmp_path_factory.mktemp("launcher") / "keepalived"
+    subprocess.run([ROOT / "packaging/keepalived/launcher.sh", program, sys.executable], check=True)
+    return program
+
+
+def run(program, case):
+    alone = ["unshare", "--mount", "--net", "--pid", "--mount-proc", "--kill-child"]
+    done = subprocess.run(
+        [*alone, sys.executable, "-m", "versus_keepalived.command_line.callers", program, case],
+        env={"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "tests")},
+        capture_output=True, text=True, check=False, cwd="/",
+    )  # fmt: skip
+    assert done.returncode == 0, done.stderr
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("case", SHARED)
+def test_keepalived(case):
+    """Show that the cases expect what keepalived does."""
+    run(PROGRAM, case)
+
+
+@pytest.mark.parametrize("case", SHARED | OWN)
+def test_lvskeeper(launcher, case):
+    run(launcher, case)

@@ -1,0 +1,1 @@
+"""What the same configuration means to keepalived and to lvskeeper."""

@@ -1,0 +1,1 @@
+"""The same walks and traps from keepalived and from lvskeeper."""
