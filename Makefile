@@ -58,7 +58,7 @@ boots: ready-test ## boot the laboratory's VM 20 times and check each
 	@$(PYTHON) tests/lab/boots.py 20
 
 clean-systems: ready-release ## repeat CI, the package tests and bench in clean Debian 12 and 13 (plan two days)
-	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m clean_systems
+	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m tools.clean_systems
 
 lock: ## pin the newest Python packages for lint, tests and builds
 	@packaging/lock.sh

@@ -10,7 +10,8 @@ slowest=(
     tests/config/{keywords/test_every_keyword,reference/test_schema,test_convert}.py
     tests/core/{access/test_spec,health/test_slow_start}.py
     tests/daemon/compile/test_{equal_servers,load}.py tests/lab/test_flood.py
-    tests/probes/test_http_oracle.py tests/sim/test_{farm,silent_links}.py tests/test_{names,readme}.py
+    tests/probes/test_http_oracle.py tests/sim/test_{farm,silent_links}.py
+    tests/config/test_names.py tests/docs/test_readme.py
 )
 # Whole files that need more say so in their pytestmark: they would be imported in vain.
 mapfile -t files < <(

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Runs the layers of a target at once, and reports each. tests/tiers.py gives each test its target.
+# Runs the layers of a target at once, and reports each.
+# tests/support/harness/tiers.py gives each test its target.
 #   test.sh              lint, the host's steady tests, and the README's claims in a VM
 #   test.sh claims       only that VM
 #   test.sh integration  the host's other tests, and all others that need ip_vs in two VMs
@@ -128,7 +129,7 @@ vm_layers() {
         start ipvs "$where" in_lab --kernel "${LVSKEEPER_KERNEL:-usual}" -- --lanes 1 -m "$marks" "${files[@]}"
         return
     fi
-    PYTHONPATH=tests "$python" -m root_image "$work/root.img" "${@:4}"
+    PYTHONPATH=tests "$python" -m tools.root_image "$work/root.img" "${@:4}"
     for ((number = 0; number < machines && number < ${#files[@]}; number++)); do
         share=()
         for ((index = number; index < ${#files[@]}; index += machines)); do

@@ -7,7 +7,6 @@ from collections.abc import Generator, Iterator
 
 import pytest
 from hypothesis import HealthCheck, find, settings, strategies
-from open_checkout import open_checkout
 
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.lab import warm
@@ -16,7 +15,15 @@ from lvskeeper.lab.vm.kernels import ipvs_is_here, lab_kernel
 
 # Let their assertions show the compared values, as assertions in tests do
 pytest.register_assert_rewrite("support")
-pytest_plugins = ["lanes", "tiers", "support.harness.crashes", "support.harness.steady_clock"]
+pytest_plugins = [
+    "support.harness.lanes",
+    "support.harness.tiers",
+    "support.harness.crashes",
+    "support.harness.steady_clock",
+]
+
+from support.harness.open_checkout import open_checkout  # noqa: E402 - after that registration
+from support.harness.privileges import why_no_namespaces  # noqa: E402
 
 open_checkout()
 # A login may usually open 1,024 files, and some tests need more
@@ -33,9 +40,6 @@ settings.load_profile("lvskeeper")
 
 def why_not(*, root: bool, ipvs: bool) -> str:
     """Return why a test with these needs cannot run here, or nothing."""
-    # Imported here, after the rewriting of assertions is on
-    from support.harness.privileges import why_no_namespaces
-
     if (root or ipvs) and why_no_namespaces():
         return why_no_namespaces()
     if ipvs and not ipvs_is_here():

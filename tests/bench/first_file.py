@@ -11,12 +11,12 @@ import time
 from functools import partial
 from pathlib import Path
 
-import root_image
 from bench.measure import MISSED, Bound, show
 from bench.redispatch import balancer
 from bench.web_farm import WebService
 from support.paths import TESTS
 from support.traffic.dying_servers import network_of
+from tools import root_image
 
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.vm.kernels import inside_vm

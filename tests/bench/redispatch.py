@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 
-import root_image
 from bench import throughput
 from bench.fast_path import lay_cable
 from bench.measure import MISSED, Bound, Row, cpu_of_tree, show
@@ -24,6 +23,7 @@ from support.networks.flat_network import LIPS, real_servers
 from support.paths import TESTS
 from support.traffic.dying_servers import Service, Visits, network_of, run_with_servers
 from support.traffic.redispatch_scenarios import MAX_WAIT, START_TIMEOUT, farm, serving_farm
+from tools import root_image
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.servers import nginx_server

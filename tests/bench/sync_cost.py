@@ -17,13 +17,13 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-import root_image
 from bench import fast_path, throughput
 from bench.lost_time_files import conntrackd_conf, our_conf
 from bench.measure import MISSED, TICKS, Bound, Row, show
 from bench.throughput import CONNECTIONS, WAIT_TIMEOUT, idle
 from support.kernel.copied_entries import add_copies
 from support.paths import TESTS
+from tools import root_image
 
 from lvskeeper.core.ipvs.sync_messages import OpenConnection, encode_connections
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol

@@ -5,8 +5,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-import root_image
 from support.paths import ROOT, TESTS
+from tools import root_image
 
 from lvskeeper.lab.vm.machine import Machine
 from lvskeeper.lab.vm.runner import run_where_ipvs_is

@@ -4,12 +4,12 @@ import subprocess
 import sys
 
 import pytest
-from root_image import packages_for
 from support.package import arm_guests
 from support.package.arm_debian import PYTHONS, Debian
 from support.package.arm_guests import GUESTS
 from support.package.arm_python import CONSTRAINTS, install_wheels
 from support.paths import ROOT
+from tools.root_image import packages_for
 
 pytestmark = [pytest.mark.root, pytest.mark.timeout(arm_guests.TIMEOUT + 1200)]
 

@@ -2,7 +2,7 @@
 
 Each test boots a clean Debian in qemu, in which apt has installed the package. It needs root, and
 the network for Debian's packages. ``LVSKEEPER_RELEASE=trixie`` chooses another release, and
-``LVSKEEPER_DEB`` a ready package. ``python -m debian_machine`` boots the same machine by hand.
+``LVSKEEPER_DEB`` a ready package. ``python -m tools.debian_machine`` boots that machine by hand.
 """
 
 import contextlib

@@ -100,7 +100,9 @@ def _run(options: argparse.Namespace, parts: tuple[Part, ...], image: Path) -> i
     print(f"== logs and results are in {record.FOLDER}; remove it to run everything again")
     try:
         if any(str(image) in job.command for job in jobs):
-            subprocess.run([sys.executable, "-m", "root_image", image, *VM_PACKAGES], check=True)
+            subprocess.run(
+                [sys.executable, "-m", "tools.root_image", image, *VM_PACKAGES], check=True
+            )
         if changed := Queue(jobs, planner.tasks).run():
             print(f"== an edit has changed the inputs of {changed} of them; run the command again")
     except KeyboardInterrupt:

@@ -21,7 +21,7 @@ from release.references import References, references_in
 
 FAILED_SEEDS = "tests/release/failed_seeds.txt"
 """It adds jobs, and changes none."""
-COMMON = ("tests/conftest.py", "tests/root_image.py")
+COMMON = ("tests/conftest.py", "tests/tools/root_image.py")
 """Every test uses these modules, and what they use."""
 _SHARED_FOLDERS = ("tests/golden/", "tests/support/")
 _RUNNERS = ("tests/release/jobs.py", "tests/release/outcomes.py")

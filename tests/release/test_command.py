@@ -58,7 +58,7 @@ def test_one(name):
 """
 FILES = {
     ".gitignore": (ROOT / ".gitignore").read_text(),
-    "pytest.ini": "[pytest]\naddopts = -ra -p lanes\nmarkers = long\n  in_order\n",
+    "pytest.ini": "[pytest]\naddopts = -ra -p support.harness.lanes\nmarkers = long\n  in_order\n",
     "program.py": PROGRAM,
     "search.py": SEARCH,
     "lvskeeper/product.c": "",

@@ -17,7 +17,7 @@ def test_each_file_with_long_tests_has_an_entry_and_each_entry_a_file():
     files = [file for file in TESTS.rglob("test_*.py") if long.search(file.read_text())]
     files += (TESTS / "package").glob(f"*{PACKAGE_TESTS}")
     names = {str(file.relative_to(ROOT)) for file in files}
-    names.discard("tests/test_tiers.py")  # it only quotes the mark
+    names.discard("tests/support/harness/test_tiers.py")  # it only quotes the mark
     assert [name for name in names if files_of(name) is None] == []
     entries = {entry for part in PARTS for entry in part.work if isinstance(entry, Files)}
     assert entries - set(map(files_of, names)) == set()

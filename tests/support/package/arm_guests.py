@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-import root_image
 from support.package import arm_debian, arm_python
 from support.package.arm_debian import CACHE, Debian
 from support.package.build_lock import locked
 from support.paths import ROOT
+from tools import root_image
 
 TIMEOUT: Final = 3600
 

@@ -1,7 +1,7 @@
 """Runs targets of make as a newcomer does: in a clean Debian, from a clone of the current commit.
 
-``python3 -m clean_systems trixie test`` runs one target in one release, as root. Without a release
-it takes each, and without a target it runs all. Nothing of this machine but its kernel gets in.
+``python3 -m tools.clean_systems trixie test`` runs one target in one release, as root. Without a
+release it takes each, and without a target it runs all. Only this machine's kernel gets in.
 """
 
 import shutil

@@ -8,11 +8,9 @@ the system for the size.
 import ast
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
-
-ROOT = Path(__file__).parents[1]
+from support.paths import ROOT
 
 REVIEWED = {
     "daemon/scripts/startable.py": {"18xH12xQ14xHH", "I4xQ16xQ"},  # the ELF file gives the prefix

@@ -8,9 +8,10 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+from support.paths import ROOT
+
 from lvskeeper.lab.syscalls import CLONE_NEWNS, unshare
 
-ROOT: Final = Path(__file__).parents[1]
 OPEN: Final = """
 mount --make-rslave /
 for folder; do

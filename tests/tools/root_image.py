@@ -1,4 +1,4 @@
-"""``python -m root_image FILE`` writes the files of the tests' VM: packages, modules and checkout.
+"""``python -m tools.root_image FILE`` writes the files of the VM: packages, modules and checkout.
 
 The packages are the installed ones that packaging/apt.txt names for the VM, with all that they
 depend on. Further words after FILE replace the purposes of these packages. It needs dpkg.

@@ -43,9 +43,9 @@ def test_by_hand(): pass
 def collect(folder, text):
     (folder / "test_sample.py").write_text(text)
     command = [
-        sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "tiers", "--collect-only",
-        "-q", "-c", ROOT / "pyproject.toml", "-o", f"pythonpath={ROOT / 'tests'}", "--rootdir",
-        folder, "-m", "not integration", folder,
+        sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "support.harness.tiers",
+        "--collect-only", "-q", "-c", ROOT / "pyproject.toml", "-o", f"pythonpath={ROOT / 'tests'}",
+        "--rootdir", folder, "-m", "not integration", folder,
     ]  # fmt: skip
     return subprocess.run(command, capture_output=True, text=True, check=False)
 

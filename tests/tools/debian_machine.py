@@ -1,4 +1,4 @@
-"""The machine of tests/package/service_test.py, by hand: ``python -m debian_machine``, as root.
+"""``python -m tools.debian_machine``, as root: the machine of tests/package/service_test.py.
 
 ``boot`` runs it until ``stop`` or Ctrl-C. The other commands reach it from another terminal.
 """
@@ -51,7 +51,7 @@ def boot(options: argparse.Namespace) -> None:
 
 def main() -> int:
     """Run one command; return the exit status."""
-    parser = argparse.ArgumentParser(prog="python -m debian_machine", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tools.debian_machine", description=__doc__)
     commands = parser.add_subparsers(dest="command", required=True)
     first = commands.add_parser("boot", help="boot a machine in which the package is installed")
     first.add_argument("--release", default=os.environ.get("LVSKEEPER_RELEASE", host_release()))
