@@ -20,13 +20,13 @@ help:
 	@$(call list,##)
 
 quick: ready-quick ### while you edit: lint, and the quick tests that only compute (70 seconds)
-	@packaging/quick.sh
+	@tests/tools/quick.sh
 
 test: ready-test ### before a commit: lint, the tests that depend only on the code, the README's claims (6 to 8 minutes)
-	@$(AS_ROOT) packaging/test.sh
+	@$(AS_ROOT) tests/tools/test.sh
 
 integration: ready-integration ### after a change of the daemon: real clocks, other programs, more on IPVS (27 minutes)
-	@$(AS_ROOT) packaging/test.sh integration
+	@$(AS_ROOT) tests/tools/test.sh integration
 
 release: ready-release ### before a release: all that CI does not run, unless it has passed with the same inputs (hours)
 	@exec $(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m release $(PART) $(PARTS) \
@@ -36,10 +36,10 @@ demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
 docs: ready-docs ## build the manual as a site with search, which needs no network: dist/site/index.html
-	@rm -rf dist/site && $(PYTHON) packaging/manual_site.py dist/site && echo dist/site/index.html
+	@rm -rf dist/site && $(PYTHON) tests/tools/manual_site.py dist/site && echo dist/site/index.html
 
 lint: ready-quick ## ruff, mypy, import-linter
-	@packaging/lint.sh
+	@tests/tools/lint.sh
 
 bench: ready-integration ## print CPU time and memory of the whole daemon, beside keepalived (6 minutes)
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench $(PARTS)
@@ -48,7 +48,7 @@ bench-long: ready-integration ## print fail-over times, and the kernel's part in
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench long
 
 kernels: ready-servers ## repeat the tests that need ip_vs on the oldest and newest Debian kernel (several hours)
-	@$(AS_ROOT) packaging/test.sh kernels
+	@$(AS_ROOT) tests/tools/test.sh kernels
 
 soak: ready-integration ## repeat the soak test of fast_path for 2 hours
 	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
@@ -61,7 +61,7 @@ clean-systems: ready-release ## repeat CI, the package tests and bench in clean 
 	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m tools.clean_systems
 
 lock: ## pin the newest Python packages for lint, tests and builds
-	@packaging/lock.sh
+	@tests/tools/lock.sh
 
 package: ready-build ## build the packages of this system into dist/: .deb or rpm
 	@if command -v apt-get >/dev/null; then packaging/deb.sh; else packaging/rpm.sh; fi

@@ -79,7 +79,7 @@ sys.exit(main())
 END
 chmod 755 "$tree/bin/lvskeeper"
 
-packaging/docs.sh "$root"
+packaging/stage-docs.sh "$root"
 mv "$root/usr/share" "$tree/"
 rmdir "$root/usr"
 $pip - "$base" "$tree" >>"$tree/share/doc/lvskeeper/copyright" <<'END'

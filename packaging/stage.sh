@@ -73,4 +73,4 @@ put 644 packaging/firewalld.xml /usr/lib/firewalld/services/lvskeeper.xml
 put 644 packaging/completion/lvskeeper.bash /usr/share/bash-completion/completions/lvskeeper
 put 644 packaging/completion/_lvskeeper "$zsh/_lvskeeper"
 put 644 packaging/completion/lvskeeper.fish /usr/share/fish/vendor_completions.d/lvskeeper.fish
-packaging/docs.sh "$stage"
+packaging/stage-docs.sh "$stage"

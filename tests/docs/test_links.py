@@ -32,6 +32,7 @@ def test_the_pages_that_the_program_and_its_files_name_exist():
         *ROOT.glob("lvskeeper/**/*.py"),
         *ROOT.glob("conf/**/*.*"),
         *ROOT.glob("packaging/*.sh"),
+        *ROOT.glob("tests/tools/*.sh"),
     ]
     named = {name for file in files for name in re.findall(r"docs/[\w/-]+\.md", file.read_text())}
     assert "docs/guides/install.md" in named

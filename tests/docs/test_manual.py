@@ -58,7 +58,7 @@ def test_a_picture_has_the_addresses_of_its_file(name, picture):
 
 @pytest.mark.integration
 def test_the_site_has_no_broken_link_and_needs_no_network(tmp_path):
-    subprocess.run([sys.executable, ROOT / "packaging/manual_site.py", tmp_path], check=True)
+    subprocess.run([sys.executable, ROOT / "tests/tools/manual_site.py", tmp_path], check=True)
     assert "rehearse" in (tmp_path / "searchindex.js").read_text()
     pages = list(tmp_path.rglob("*.html"))
     assert len(pages) > len(written_pages())

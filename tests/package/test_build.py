@@ -97,7 +97,7 @@ def test_without_clang_the_packages_are_named_and_no_old_object_stays(tmp_path: 
 
 def test_make_test_sets_each_variable_that_make_quick_sets() -> None:
     def variables(script: str) -> set[str]:
-        return set(re.findall(r"\b([A-Z][A-Z_]+)=", (ROOT / "packaging" / script).read_text()))
+        return set(re.findall(r"\b([A-Z][A-Z_]+)=", (ROOT / "tests/tools" / script).read_text()))
 
     assert set() < variables("quick.sh") <= variables("test.sh")
 

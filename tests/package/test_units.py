@@ -139,12 +139,12 @@ def test_all_packages_have_the_same_files(stage: str, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", [
-    "deb.sh", "stage.sh", "docs.sh", "debian/preinst", "debian/postinst", "debian/prerm",
+    "deb.sh", "stage.sh", "stage-docs.sh", "debian/preinst", "debian/postinst", "debian/prerm",
     "debian/postrm",
-    "bootstrap.sh", "test.sh", "bpf.sh", "toa-deb.sh", "toa-stage.sh", "toa/postinst", "toa/prerm",
+    "bootstrap.sh", "bpf.sh", "toa-deb.sh", "toa-stage.sh", "toa/postinst", "toa/prerm",
     "toa/postrm", "build-deb.sh", "keepalived-deb.sh", "keepalived/preinst", "keepalived/postinst",
     "keepalived/prerm", "keepalived/postrm", "upgrade/keep-libraries", "python.sh", "rpm.sh",
-    "toa-python.sh", "bundle.sh",
+    "toa-python.sh", "bundle.sh", "../tests/tools/test.sh",
 ])  # fmt: skip
 def test_the_scripts_are_right_for_the_shell(name: str) -> None:
     shell = "bash" if name.endswith(".sh") else "sh"
@@ -178,7 +178,7 @@ def test_a_boot_leaves_modes_and_owners_as_they_are(tmp_path: Path) -> None:
 def test_links_and_paths_of_the_documentation_lead_somewhere_once_installed(
     tmp_path: Path,
 ) -> None:
-    subprocess.run([PACKAGING / "docs.sh", tmp_path], check=True)
+    subprocess.run([PACKAGING / "stage-docs.sh", tmp_path], check=True)
     folder = tmp_path / "usr/share/doc/lvskeeper"
     pages = sorted(folder.rglob("*.md"))
     assert len(pages) > 10

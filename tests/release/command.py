@@ -41,7 +41,7 @@ def main(words: Sequence[str], parts: tuple[Part, ...]) -> int:
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             return INTERRUPTED
         finally:
-            subprocess.run([ROOT / "packaging/restore-owner.sh"], check=False)
+            subprocess.run([ROOT / "tests/tools/restore-owner.sh"], check=False)
 
 
 def _parse(words: Sequence[str], parts: tuple[Part, ...]) -> argparse.Namespace:

@@ -8,7 +8,7 @@ from release.outcomes import Outcome, State, outcomes_in
 from release.tasks import Task
 from support.paths import ROOT
 
-EXCUSED = re.compile("|".join((ROOT / "packaging/excused_skips.txt").read_text().splitlines()))
+EXCUSED = re.compile("|".join((ROOT / "tests/tools/excused_skips.txt").read_text().splitlines()))
 
 
 def judge(tasks: Sequence[Task], output: str, status: int | None) -> dict[Task, Outcome]:

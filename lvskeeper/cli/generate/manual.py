@@ -15,7 +15,7 @@ _SPECIAL: Final = {"\\": "\\e", "-": "\\-", "~": "\\(ti", "^": "\\(ha", "'": "\\
 _LINK: Final = re.compile(r"\[([^\]]+)\]\([^)]+\)")
 _PAGE: Final = re.compile(r"(?<![\w/])(?=docs/[\w/-]+\.)")
 INSTALLED: Final = "/usr/share/doc/lvskeeper"
-"""The folder into which packages install the repository's documents (packaging/docs.sh)."""
+"""The folder into which packages install the repository's documents (packaging/stage-docs.sh)."""
 _STRESS: Final = re.compile(r"(?<!\w)\*(?=\w)([^*\x01\x02]+)\*(?!\w)")
 _CODE: Final = re.compile(r"`([^`]+)`")
 _STATUS: Final = re.compile(r"  (\d+) +(.*)")

@@ -2,7 +2,7 @@
 # Writes packaging/constraints.txt: the newest versions of all Python packages that pyproject.toml
 # allows, for lint, tests and builds. Run the tests afterwards and commit both together.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 pip=("$work/venv/bin/python" -m pip --disable-pip-version-check --quiet)

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Puts the manual pages and the documentation into a directory: docs.sh DIRECTORY. Below
+# Puts the manual pages and the documentation into a directory: stage-docs.sh DIRECTORY. Below
 # /usr/share/doc/lvskeeper the tree is that of the repository, so the links between pages work there, too.
 set -euo pipefail
 cd "$(dirname "$0")/.."

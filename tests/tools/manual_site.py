@@ -13,7 +13,7 @@ from typing import Final
 
 from sphinx.cmd.build import build_main
 
-ROOT: Final = Path(__file__).resolve().parents[1]
+ROOT: Final = Path(__file__).resolve().parents[2]
 INDEX: Final = ROOT / "docs/README.md"
 LINK: Final = re.compile(r"(?<=\]\()[^)#:\s]+(?=[)#])")
 """The path of a link within the repository."""

@@ -12,7 +12,7 @@ from collections import Counter
 from pathlib import Path
 from typing import Final
 
-ROOT: Final = Path(__file__).parents[1]
+ROOT: Final = Path(__file__).parents[2]
 WAITS: Final = re.compile(
     r"wait.*|.*until.*|run|check_output|check_call|communicate|join|create_connection"
 )

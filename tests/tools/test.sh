@@ -9,7 +9,7 @@
 # A layer or a test that cannot run is reported with its reason. With CI=true that is a failure,
 # unless a test lacks something that no package brings.
 set -uo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 target=${1:-test}
 # The VM reads the tests that pytest has compiled on the host; it would take long to do that again
 unset PYTHONDONTWRITEBYTECODE
@@ -21,7 +21,7 @@ options=(-p no:cacheprovider --durations 20 --durations-min 5)
 pytest=("$python" -m lvskeeper.lab.warm_server pytest "${options[@]}")
 host_lanes=6
 # What no package brings: features of the kernel or the processor, a newer version, the public files
-excused=packaging/excused_skips.txt
+excused=tests/tools/excused_skips.txt
 # The VMs get the files in turn. These take four fifths of the time, so they come first, in even pairs.
 slowest=(
     tests/lab/demo/test_own_kernel.py
@@ -37,7 +37,7 @@ work=$(mktemp -d)
 
 clean_up() {
     rm -rf "$work"
-    packaging/restore-owner.sh
+    tests/tools/restore-owner.sh
 }
 
 trap clean_up EXIT
@@ -172,7 +172,7 @@ long_layers() {
 
 case $target in
     test)
-        start lint "this machine" packaging/lint.sh
+        start lint "this machine" tests/tools/lint.sh
         export LVSKEEPER_KERNEL=${LVSKEEPER_KERNEL:-usual} # so that no test loads ip_vs here
         host_layer "not integration"
         claims_layer

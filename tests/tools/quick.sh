@@ -2,7 +2,7 @@
 # Lint beside the tests of `make test` that only compute, except the slowest files. Hypothesis makes
 # few examples, the same ones each time (tests/conftest.py).
 set -uo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 marks="not steady_clock and not ipvs and not integration and not long"
 # Each takes three seconds or more
 slowest=(
@@ -29,7 +29,7 @@ half() {
 }
 
 set -m # otherwise a job in the background ignores SIGINT, and so do the programs that tests interrupt
-packaging/lint.sh </dev/null >"$work/lint" 2>&1 &
+tests/tools/lint.sh </dev/null >"$work/lint" 2>&1 &
 lint=$!
 half 1 </dev/null >"$work/tests" 2>&1 &
 other=$!
