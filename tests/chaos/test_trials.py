@@ -16,6 +16,7 @@ from lvskeeper.lab.topology import VIPS4
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, NEEDS_PROGRAMS]
 
 
+@pytest.mark.integration
 def test_a_pair_with_all_features_outlives_faults(tmp_path):
     with Site(tmp_path).running() as site:
         trials = Trials(site)

@@ -43,12 +43,14 @@ def run(*command: str, text: str | None = None) -> str:
     return done.stdout
 
 
+@pytest.mark.integration
 @needs("mandoc")
 @pytest.mark.parametrize("name", PAGES)
 def test_mandoc_has_nothing_to_say_of_a_page(name: str) -> None:
     assert run("mandoc", "-T", "lint", "-W", "style", name) == ""
 
 
+@pytest.mark.integration
 @needs("mandoc")
 def test_the_page_of_the_file_has_every_keyword_and_that_of_the_program_every_option() -> None:
     plain = run("mandoc", "-T", "utf8", "-O", "width=500", PAGES[1]).replace("\b", "")
@@ -62,6 +64,7 @@ def test_the_page_of_the_file_has_every_keyword_and_that_of_the_program_every_op
             assert f"<b>{flag}</b>" in commands, flag
 
 
+@pytest.mark.integration
 @needs("man")
 @pytest.mark.parametrize("name", PAGES)
 def test_groff_has_nothing_to_say_of_a_page(name: str) -> None:
@@ -153,6 +156,7 @@ def test_bash_offers_the_names_of_the_running_daemon(
     assert run("bash", "-u", "-c", script) == f"{offered}\n"
 
 
+@pytest.mark.integration
 @needs("fish")
 @pytest.mark.usefixtures("daemon_names")
 def test_fish_offers_the_names_of_the_running_daemon() -> None:
@@ -160,12 +164,14 @@ def test_fish_offers_the_names_of_the_running_daemon() -> None:
     assert in_fish("lvskeeper status --is-master w") == ["web"]
 
 
+@pytest.mark.integration
 @needs("zsh")
 @pytest.mark.usefixtures("daemon_names")
 def test_zsh_offers_the_names_of_the_running_daemon() -> None:
     run("zsh", "-f", "-c", ZSH_SESSION, "zsh", "drain 10.", "0.0.1")
 
 
+@pytest.mark.integration
 @needs("fish")
 def test_fish_offers_the_same() -> None:
     assert set(in_fish("lvskeeper ")) == set(COMMANDS)
@@ -189,6 +195,7 @@ zpty -d shell
 """
 
 
+@pytest.mark.integration
 @needs("zsh")
 @pytest.mark.parametrize(
     ("typed", "offered"),

@@ -100,6 +100,7 @@ def test_an_empty_file_does_not_keep_doctor_from_the_kernel(tmp_path):
     assert {"kernel", "modules", "nft"} <= {one["topic"] for one in json.loads(done.stdout)}, done
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_user_who_may_not_read_the_packaged_file_gets_a_hint(tmp_path):
     """The file is in a folder that only root and the daemon may open."""
@@ -126,6 +127,7 @@ def test_a_packaged_file_whose_folder_is_a_file_does_not_exist(tmp_path):
     assert not doctor._exists(tmp_path / "lvskeeper/lvskeeper.conf")
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_cleanup_needs_a_user_who_may_open_the_runtime_directory(tmp_path):
     """Only the daemon's user and root may."""

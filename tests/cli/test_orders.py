@@ -34,7 +34,7 @@ from lvskeeper.observe.views.director import OverridesView
 from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.asyncio]
 
 CLOSED_PORT = 8099
 """A closed port."""

@@ -15,7 +15,7 @@ from lvskeeper.cli.main import main
 from lvskeeper.daemon.compile import service
 from lvskeeper.kernel.bpf import libbpf
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SHOWN = """LoadState=loaded
 User=daemon

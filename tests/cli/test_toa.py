@@ -8,7 +8,7 @@ import pytest
 from support.kernel.toa import NEEDS_PROGRAMS, place
 from support.paths import ROOT
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 
 @pytest.fixture(scope="module")

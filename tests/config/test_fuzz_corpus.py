@@ -2,8 +2,11 @@
 
 import time
 
+import pytest
 from fuzz.seeds import CORPUS, seeds
 from fuzz.target import judge
+
+pytestmark = pytest.mark.integration
 
 SOON = 5.0
 

@@ -2,6 +2,7 @@
 
 import time
 
+import pytest
 from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 from support.config.memory_files import MemoryFiles
@@ -62,6 +63,7 @@ def test_a_line_without_its_comment_keeps_its_places(text: str) -> None:
     assert [token.text.rstrip() for token in tokens(line.text, comments=False)] == words
 
 
+@pytest.mark.integration
 @settings(max_examples=20, phases=QUICK)
 @given(st.lists(PIECES, min_size=1, max_size=4).map("".join), st.sampled_from(["", "$A=x y\n"]))
 @example("{$A", "$A=x y\n")
@@ -72,6 +74,7 @@ def test_a_long_line_takes_no_long_time(piece: str, before: str) -> None:
     _soon(text)
 
 
+@pytest.mark.integration
 @settings(max_examples=20, phases=QUICK)
 @given(st.lists(PIECES, min_size=1, max_size=4).map("".join))
 @example("${_RANDOM 1 2}aa$A=a \\\n b ${B}\\\n c\n")

@@ -21,7 +21,7 @@ from lvskeeper.doctor.needs import examine, needs_of
 from lvskeeper.kernel.network.addresses import read_network
 from lvskeeper.lab.daemon import Daemon
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP, VIP6, BACKUP, MASTER = "192.0.2.100", "2001:db8::100", "192.0.2.1", "192.0.2.2"
 CHECK = "vrrp_check web {\nTCP_CHECK {\nconnect_port %d\n}\n}\n"

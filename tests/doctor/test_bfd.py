@@ -13,7 +13,7 @@ from lvskeeper.doctor.bfd import neighbours, others
 from lvskeeper.doctor.findings import Grade, Needs
 from lvskeeper.kernel.network.bfd_socket import Sender
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 DROP = (
     "table inet strict { chain input { type filter hook input priority 0; udp dport %s drop; }; }"

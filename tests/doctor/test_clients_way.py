@@ -28,7 +28,7 @@ from lvskeeper.doctor.needs import needs_of
 from lvskeeper.doctor.virtual_addresses import holders
 from lvskeeper.kernel.network.addresses import read_network
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 INSTANCE = (
     "vrrp_instance web {{\n  interface br0\n  virtual_router_id 51\n  virtual_ipaddress {{\n"

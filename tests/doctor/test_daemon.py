@@ -49,6 +49,7 @@ def test_a_service_that_systemd_cannot_keep_up(state: UnitState, age: float, tex
     assert found == ([(Grade.PROBLEM, True)] if text else [])
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_path: Path) -> None:
     file = tmp_path / "router.conf"
@@ -74,6 +75,7 @@ def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_pa
     assert problems(calm) == ["toa: it does not work"]
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_status_and_doctor_say_what_differs_from_the_disk(laboratory, tmp_path: Path) -> None:
     file, old, new = (tmp_path / name for name in ("main.conf", "a.inc", "b.inc"))
@@ -107,6 +109,7 @@ def test_status_and_doctor_say_what_differs_from_the_disk(laboratory, tmp_path: 
         ]
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_after_a_rollback_status_does_not_advise_a_plain_reload(laboratory, tmp_path: Path) -> None:
     file, run_dir = tmp_path / "main.conf", tmp_path / "run"

@@ -51,7 +51,7 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP = parse_address("192.0.2.100")
 OTHER = parse_address("192.0.2.101")

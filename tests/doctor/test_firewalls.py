@@ -15,7 +15,7 @@ from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.needs import needs_of
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 KEY = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 80)
 SPEC = DirectorSpec(

@@ -9,7 +9,7 @@ from support.ipvs.doctor_needs import translating
 from lvskeeper.doctor import kernel as doctor_kernel
 from lvskeeper.doctor.findings import Grade
 
-pytestmark = pytest.mark.ipvs
+pytestmark = [pytest.mark.integration, pytest.mark.ipvs]
 
 NEEDS = translating(fullnat=[4])
 

@@ -12,6 +12,8 @@ from lvskeeper.doctor.findings import Grade, Needs
 from lvskeeper.doctor.programs import programs
 from lvskeeper.kernel.bpf import libbpf
 
+pytestmark = pytest.mark.integration
+
 
 def needs(*, native: bool = False, **keywords: int) -> Needs:
     server = RealServerSpec(bytes(4), 80, Forward.FULLNAT, **keywords)

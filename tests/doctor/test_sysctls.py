@@ -19,6 +19,7 @@ from lvskeeper.observe.status.problems import view_problem
 from lvskeeper.units import parse_address
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_commands_work_for_a_vlan_and_for_several_numbers():
     with two_hosts() as (here, _), inside(here):

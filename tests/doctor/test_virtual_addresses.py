@@ -22,7 +22,7 @@ from lvskeeper.kernel.nft.vip_firewall import table_text
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP4, VIP6 = "192.0.2.100", "2001:db8::100"
 SERVER = "  real_server 192.0.2.9 80 {\n    TCP_CHECK {\n    }\n  }\n}\n"

@@ -76,6 +76,7 @@ def tcp_counters(lab: Laboratory) -> dict[str, int]:
     return {name: int(value) for name, value in re.findall(r"^(\w+)\s+(\d+)", shown, re.MULTILINE)}
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize("kind", Kind)
 @pytest.mark.parametrize("vip", [VIPS4[0], VIPS6[0]])
@@ -92,6 +93,7 @@ def test_all_packets_arrive_whole_and_are_refused(
     }  # fmt: skip
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_flood_can_be_ended(laboratory: Laboratory) -> None:
     with Flood(laboratory.client, VIPS4[0], 9, count=1000, rate=1) as flood:

@@ -8,7 +8,7 @@ from support.traffic.load import Load
 from lvskeeper.lab.servers import Server
 from lvskeeper.lab.topology import Laboratory, real_server
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.fixture

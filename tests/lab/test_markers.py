@@ -5,6 +5,8 @@ from pathlib import Path
 import pytest
 from support.paths import ROOT
 
+pytestmark = pytest.mark.integration
+
 REPOSITORY = ROOT
 SAMPLE = """
 import os

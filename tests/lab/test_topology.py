@@ -27,7 +27,7 @@ from lvskeeper.lab.topology import (
     real_server,
 )
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 HOLD = """
 import subprocess, sys

@@ -9,7 +9,7 @@ import pytest
 from support.package.debian_vm import TEST_SECONDS
 from support.paths import ROOT
 
-pytestmark = [pytest.mark.first_namespaces, pytest.mark.timeout(TEST_SECONDS)]
+pytestmark = [pytest.mark.package, pytest.mark.first_namespaces, pytest.mark.timeout(TEST_SECONDS)]
 
 LINTER = "ansible-lint==26.11.1"
 

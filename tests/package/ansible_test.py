@@ -31,6 +31,7 @@ from support.paths import ROOT
 from support.waiting import wait_until
 
 pytestmark = [
+    pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),

@@ -11,7 +11,7 @@ from support.package.arm_python import CONSTRAINTS, install_wheels
 from support.paths import ROOT
 from tools.root_image import packages_for
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(arm_guests.TIMEOUT + 1200)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(arm_guests.TIMEOUT + 1200)]
 
 CLAIMS = ("tests/e2e/manual/test_first_configuration.py", "tests/e2e/manual/test_readme_claims.py")
 UNDER_THE_UNIT = ("tests/e2e/processes/test_systemd_units.py",)

@@ -18,6 +18,7 @@ from support.paths import ROOT
 from lvskeeper.kernel.bpf import toa_server
 
 pytestmark = [
+    pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),

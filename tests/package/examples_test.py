@@ -10,6 +10,7 @@ from support.package.debian_vm import TEST_SECONDS
 from support.package.installed_director import FILE, START, InstalledDirector, installed_director
 
 pytestmark = [
+    pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),

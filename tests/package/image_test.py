@@ -32,7 +32,7 @@ from support.waiting import wait_until
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import Namespace, delete, laboratory_prefix, run_ip
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(1200)]
 
 CONTAINERFILE: Final = ROOT / "packaging/Containerfile"
 UNIT: Final = ROOT / "packaging/lvskeeper-container.service"

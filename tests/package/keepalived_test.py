@@ -20,6 +20,7 @@ from support.pair.joined_pair import FIRST_CONFIGURATION, VIP
 from support.versions import LAST_RELEASE
 
 pytestmark = [
+    pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),

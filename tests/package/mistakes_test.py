@@ -9,7 +9,7 @@ from support.package.installed_pair import FIXES, RIGHT, SCRIPT, VIP, installed_
 from support.package.machine_queries import FILE, UNIT, journal
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
 COMMANDS = {
     "check": "lvskeeper check",

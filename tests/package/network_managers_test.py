@@ -13,7 +13,7 @@ from support.package.debian_box import Machine, host_release
 from support.package.machine_queries import CONFIG, FILE, UNIT, addresses, becomes_master, journal
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(1200)]
 
 NETWORK = "[Match]\nName=eth0\n[Network]\nAddress=192.0.2.1/24\n"
 ROUTES = (

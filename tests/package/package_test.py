@@ -24,7 +24,12 @@ from support.package.machine_queries import (
 )
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.in_order, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.package,
+    pytest.mark.root,
+    pytest.mark.in_order,
+    pytest.mark.timeout(1200),
+]
 
 EXPOSURE = 2.7
 """What systemd 252 gives; what is left are the network's own rights."""

@@ -17,6 +17,7 @@ from support.package.vm_pair import SERVICE, is_master, site, visitors
 from support.pair.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC
 
 pytestmark = [
+    pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),

@@ -8,7 +8,12 @@ from support.package.clean_debian import clone_into
 from support.package.debian_box import ROOT, Machine
 from support.package.machine_queries import CONFIG, FILE, UNIT, addresses, becomes_master
 
-pytestmark = [pytest.mark.root, pytest.mark.in_order, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.package,
+    pytest.mark.root,
+    pytest.mark.in_order,
+    pytest.mark.timeout(1200),
+]
 
 README = (ROOT / "README.md").read_text()
 INSTALL, SETUP = re.findall(r"^    sudo (.*pipx install .*|lvskeeper setup)", README, re.MULTILINE)

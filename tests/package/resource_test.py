@@ -11,7 +11,7 @@ from support.package.installed_pair import DROP_IN
 from support.package.machine_queries import FILE, addresses
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
 PAGE = (ROOT / "docs/guides/resources.md").read_text()
 CONFIGURATION = re.search(r"(?s)## A systemd unit\n\n```\n(.*?)```", PAGE)[1]

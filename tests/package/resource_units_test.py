@@ -13,7 +13,7 @@ from support.package.debian_vm import TEST_SECONDS
 from support.package.installed_pair import DROP_IN, installed_pair
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
 BEHAVIOURS = ("starts", "crashes", "hangs", "hangs-later", "warms-up")
 UNITS = [*product(("simple", "notify"), BEHAVIOURS)]

@@ -17,6 +17,7 @@ from support.package.machine_queries import CONFIG, RPM, addresses
 from support.waiting import wait_until
 
 pytestmark = [
+    pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba brings Python 3.9"),

@@ -28,7 +28,12 @@ from support.package.machine_queries import (
     with_director,
 )
 
-pytestmark = [pytest.mark.root, pytest.mark.in_order, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.package,
+    pytest.mark.root,
+    pytest.mark.in_order,
+    pytest.mark.timeout(1200),
+]
 
 SPEC = ROOT / "packaging/lvskeeper.spec"
 PYTHON = "python{}.{}".format(*sys.version_info)

@@ -35,6 +35,7 @@ from support.package.installed_director import FILE, START, InstalledDirector, w
 from support.versions import BEFORE_BPF_UNIT, LAST_RELEASE
 
 pytestmark = [
+    pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
     pytest.mark.skipif(platform.machine() != "x86_64", reason="needs an x86-64 host"),

@@ -67,6 +67,7 @@ def test_the_service_of_firewalld_has_all_that_directors_send_each_other() -> No
     assert set(re.findall(r'(?:port|value)="(\d+)"', service)) == set(re.findall(r"\b\d+\b", cells))
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_the_switch_refuses_only_where_selinux_confines_keepalived(tmp_path: Path) -> None:
     program, enforce = tmp_path / "keepalived", tmp_path / "enforce"
@@ -97,6 +98,7 @@ def test_what_no_restart_mends_ends_it() -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
 @pytest.mark.parametrize("name", ["systemd/lvskeeper.service", "systemd/lvskeeper-toa.service"])
 def test_the_unit_is_hardened(name: str) -> None:
@@ -152,6 +154,7 @@ def test_the_scripts_are_right_for_the_shell(name: str) -> None:
     assert (PACKAGING / name).stat().st_mode & 0o111
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.skipif(shutil.which("systemd-tmpfiles") is None, reason="no systemd-tmpfiles here")
 def test_a_boot_leaves_modes_and_owners_as_they_are(tmp_path: Path) -> None:

@@ -18,7 +18,12 @@ from support.package.machine_queries import RPM
 from support.traffic.handshake import Handshake, mac_address, toa
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.in_order, pytest.mark.timeout(1200)]
+pytestmark = [
+    pytest.mark.package,
+    pytest.mark.root,
+    pytest.mark.in_order,
+    pytest.mark.timeout(1200),
+]
 
 UNIT: Final = "lvskeeper-toa.service"
 SETTINGS: Final = "etc/default/lvskeeper-toa"

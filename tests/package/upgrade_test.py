@@ -18,7 +18,7 @@ from support.package.machine_queries import addresses
 from support.versions import BEFORE_BPF_UNIT, BEFORE_KEPT_LIBRARIES, LAST_RELEASE
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
 OWN, KEEPALIVED = "/etc/lvskeeper/lvskeeper.conf", "/etc/keepalived/keepalived.conf"
 CONFIG = """vrrp_instance web {

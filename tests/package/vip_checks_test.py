@@ -9,7 +9,7 @@ from support.package.installed_pair import installed_pair
 from support.vrrp.vip_recipes import manual_file
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
 
 TEXT = (
     manual_file("haproxy")

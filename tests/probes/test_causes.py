@@ -49,6 +49,7 @@ def context(tmp_path):
     return made
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.parametrize(
     ("kind", "answer", "words"),
@@ -68,6 +69,7 @@ async def test_an_answer_without_tls_gets_its_advice_on_any_port(kind, answer, w
     assert words in check_advice(Diagnosis((await cause_of(kind, answer)).value))
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.parametrize(
     ("answer", "cause"),
@@ -77,12 +79,14 @@ async def test_a_probe_with_tls_is_not_sent_to_ssl_get(context, answer, cause):
     assert await cause_of(SSL, answer, context) is cause
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.parametrize("code", [301, 400, 401, 403, 404, 408, 429, 472, 500, 502, 503, 504])
 async def test_only_a_status_that_states_a_role_is_a_regular_answer(code):
     assert (await cause_of(HTTP, status(code)) is Cause.OTHER_ANSWER) is (code in {429, 472, 503})
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_a_server_that_wants_a_certificate_is_recognized(context):
     def refuse(listener):

@@ -17,7 +17,7 @@ from lvskeeper.core.health.dns import TYPES, answer_code, encode_name, encode_qu
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Dns, Phase, Source, Udp
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 Answers = Callable[[bytes], Iterable[bytes]]
 

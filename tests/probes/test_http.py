@@ -84,6 +84,7 @@ async def test_no_url_means_the_root(web: int, prober: Prober) -> None:
     assert (await prober.probe(http(web))).ok
 
 
+@pytest.mark.integration
 @NEEDS_IPV6
 async def test_ipv6(web: int, prober: Prober) -> None:
     assert (await prober.probe(http(web, Url(digest=MD5), host="::1"))).ok

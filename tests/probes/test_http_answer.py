@@ -147,6 +147,7 @@ async def test_a_match_may_lie_anywhere_in_what_is_searched() -> None:
     assert found[1].startswith("the regex search failed: UTF-8 error")
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock
 async def test_a_regex_that_takes_for_ever_does_not_hold_up_the_loop() -> None:

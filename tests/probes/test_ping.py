@@ -36,6 +36,7 @@ def ping(host: str, *, limit: float = 5.0) -> CheckSpec:
     return CheckSpec(CheckKind.PING, parse_address(host), 0, connect_timeout=limit)
 
 
+@pytest.mark.integration
 @root
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
@@ -56,6 +57,7 @@ async def test_who_answers_is_well_and_who_does_not_is_not() -> None:
     )  # fmt: skip
 
 
+@pytest.mark.integration
 @root
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
@@ -84,6 +86,7 @@ for user in (0, 65534):
 """
 
 
+@pytest.mark.integration
 @root
 @pytest.mark.skipif(not old_kernel.SUPPORTED, reason="the filter knows x86_64 only")
 @pytest.mark.usefixtures("namespace")
@@ -101,6 +104,7 @@ def test_old_kernels_ping_through_raw_sockets() -> None:
     )
 
 
+@pytest.mark.integration
 @root
 @pytest.mark.usefixtures("namespace")
 def test_our_group_is_put_into_the_range_where_that_is_allowed() -> None:

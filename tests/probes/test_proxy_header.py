@@ -24,6 +24,7 @@ SERVICE = """virtual_server 192.0.2.1 {0} {{
 """
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("host", "family", "head"),
     [("127.0.0.1", socket.AF_INET, b"\x21\x11\0\x0c"), ("::1", socket.AF_INET6, b"\x21\x21\0\x24")],

@@ -70,6 +70,7 @@ async def test_a_refused_helo_fails() -> None:
     )  # fmt: skip
 
 
+@pytest.mark.integration
 @NEEDS_IPV6
 async def test_all_hosts_are_asked_from_where_they_say() -> None:
     first, second = Post(), Post()

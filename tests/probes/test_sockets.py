@@ -86,6 +86,7 @@ async def test_what_cannot_be_had_is_not_the_servers_fault(source: Source, detai
     assert {(result.phase, result.detail) for result in results} == {(Phase.INTERNAL, detail)}
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize("mark", [7, 2**32 - 2])
 async def test_device_and_mark_are_on_the_socket(mark: int) -> None:
@@ -96,6 +97,7 @@ async def test_device_and_mark_are_on_the_socket(mark: int) -> None:
         assert sock.getblocking() is False
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_probes_go_out_by_the_device() -> None:
     async with reporting_server() as (port, peers):

@@ -34,6 +34,7 @@ async def test_a_listener_is_well() -> None:
     assert 0 < result.elapsed < 3
 
 
+@pytest.mark.integration
 @NEEDS_IPV6
 async def test_ipv6() -> None:
     with socket.create_server(("::1", 0), family=socket.AF_INET6) as server:
@@ -167,6 +168,7 @@ async def test_words_for_errors(number: int, words: str, phase: Phase) -> None:
     assert (describe_os_error(error), os_error_phase(error, Phase.CONNECT)) == (words, phase)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_no_route_in_an_empty_namespace() -> None:
     code = (

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from support.harness.replace_fields import replace
-from support.kernel.loopback import LOOPBACKS, NEEDS_IPV6
+from support.kernel.loopback import IPV6_MARKS, LOOPBACKS
 from support.traffic.http_servers import answer, blackhole, certificates, free_port, nginx, serving
 from support.traffic.single_probes import Prober
 
@@ -84,13 +84,13 @@ async def test_the_server_receives_the_requested_name(web: int, prober: Prober) 
     [
         ("ca.pem", ("127.0.0.1", ""), ""),
         ("ca.pem", ("127.0.0.1", "www.example.com"), ""),
-        pytest.param("ca.pem", ("::1", "www.example.com"), "", marks=NEEDS_IPV6),
+        pytest.param("ca.pem", ("::1", "www.example.com"), "", marks=IPV6_MARKS),
         ("ca.pem", ("127.0.0.1", "other.example"), "Hostname mismatch, certificate is not valid"),
         pytest.param(
             "ca.pem",
             ("::1", ""),
             "IP address mismatch, certificate is not valid for '::1'",
-            marks=NEEDS_IPV6,
+            marks=IPV6_MARKS,
         ),
         ("client.pem", ("127.0.0.1", ""), "unable to get local issuer certificate"),
         ("", ("127.0.0.1", ""), "unable to get local issuer certificate"),

@@ -5,8 +5,6 @@ import subprocess
 import sys
 from typing import NamedTuple
 
-PACKAGE_TESTS = "_test.py"
-"""The end of their files' names; pytest does not collect these by itself."""
 PREFIX = "release\t"
 
 
@@ -15,6 +13,7 @@ class LongTest(NamedTuple):
     needs_ipvs: bool = False
     in_order: bool = False
     """Whether it builds on the earlier tests of its file."""
+    is_package: bool = False
 
     @property
     def file(self) -> str:
@@ -29,8 +28,10 @@ def pytest_collectreport(report):
 def pytest_collection_finish(session):
     for item in session.items:
         markers = {marker.name for marker in item.iter_markers()}
-        if "long" in markers or item.path.name.endswith(PACKAGE_TESTS):
-            test = LongTest(item.nodeid, "ipvs" in markers, "in_order" in markers)
+        if markers & {"long", "package"}:
+            test = LongTest(
+                item.nodeid, "ipvs" in markers, "in_order" in markers, "package" in markers
+            )
             print(PREFIX + json.dumps(test))
 
 
@@ -38,7 +39,7 @@ def collect() -> list[LongTest]:
     """Return them. This also fills the caches of pytest and Hypothesis for the VMs."""
     command = [
         sys.executable, "-m", "pytest", "--collect-only", "-qqq", "-p", "no:cacheprovider",
-        "-p", __name__, "-o", f"python_files=test_*.py *{PACKAGE_TESTS}",
+        "-p", __name__,
     ]  # fmt: skip
     done = subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True)
     lines = done.stdout.splitlines()

@@ -10,7 +10,7 @@ from itertools import takewhile
 from typing import NamedTuple
 
 from release import failed_seeds
-from release.collection import PACKAGE_TESTS, LongTest
+from release.collection import LongTest
 from release.failed_seeds import Seeded
 from release.inputs import Inputs
 from release.parts import Files, Part, Program, Search, Stretch, files_of
@@ -82,7 +82,7 @@ class Planner:
     def _of_files(self, part: Part, files: Files, inputs: Inputs) -> Iterator[Task]:
         for test in self._tests[files]:
             stretch, basis = Stretch.DAEMON, [test.node, inputs.digest((test.file,))]
-            if test.file.endswith(PACKAGE_TESTS):
+            if test.is_package:
                 # Some build the last commit, so a commit of these files is a change for them.
                 stretch, basis = Stretch.PACKAGES, [*basis, *inputs.uncommitted]
             yield Task(test.node, part.name, stretch, files, _hash(*basis), test)

@@ -35,6 +35,7 @@ while os.path.exists(".cache/hold"):
     time.sleep(0.01)
 """
 TEST = "import pytest\ndef test_short(): assert False\n@pytest.mark.long\ndef test_long(): {}\n"
+PACKAGE_TEST = "import pytest\n@pytest.mark.package\ndef test_package(): pass\n"
 BAD_END = """
 def pytest_sessionfinish(session):
     if not session.config.option.collectonly:
@@ -58,7 +59,9 @@ def test_one(name):
 """
 FILES = {
     ".gitignore": (ROOT / ".gitignore").read_text(),
-    "pytest.ini": "[pytest]\naddopts = -ra -p support.harness.lanes\nmarkers = long\n  in_order\n",
+    "pytest.ini": (
+        "[pytest]\naddopts = -ra -p support.harness.lanes\nmarkers = long\n  in_order\n  package\n"
+    ),
     "program.py": PROGRAM,
     "search.py": SEARCH,
     "lvskeeper/product.c": "",
@@ -204,7 +207,7 @@ def test_a_package_test_runs_again_when_an_edit_of_the_product_is_committed():
         subprocess.run(["sh", "-c", git], check=True)
         return end(start("--stretch", "packages"))[1]
 
-    Path("tests/a/package_test.py").write_text("def test_package(): pass")
+    Path("tests/a/test_package.py").write_text(PACKAGE_TEST)
     assert end(start("--stretch", "packages"))[0] == 0
     assert "1 of 1 tests" in commit()
     Path("docs/guides/page.md").write_text("Other prose.\n")
@@ -249,7 +252,7 @@ def test_an_interrupt_may_also_end_the_reader_of_its_output():
         ("tests/a/test_b.py", "import pytest; pytest.importorskip('absent')", 1, "it needs"),
         ("tests/a/test_a.py", "import absent", 1, "No module named 'absent'"),
         ("tests/test_b.py", TEST.format("pass"), 1, "no part has tests/test_b.py"),
-        ("tests/b_test.py", "def test_package(): pass", 1, "no part has tests/b_test.py"),
+        ("tests/test_b.py", PACKAGE_TEST, 1, "no part has tests/test_b.py"),
         ("tests/a/test_a.py", TEST.format("__import__('os')._exit(0)"), 1, "its file has ended"),
         ("tests/a/conftest.py", BAD_END, 1, "test_long: exit status 3"),
         ("program.py", "raise SystemExit('3 violations')", 1, "exit status 1: 3 violations"),

@@ -4,7 +4,6 @@ import re
 import subprocess
 
 from release import failed_seeds
-from release.collection import PACKAGE_TESTS
 from release.parts import PARTS, Files, Load, Search, files_of
 from release.record import Run
 from release.runner import may_start
@@ -13,11 +12,9 @@ from support.paths import ROOT, TESTS
 
 
 def test_each_file_with_long_tests_has_an_entry_and_each_entry_a_file():
-    long = re.compile(r"mark\.long\b")
-    files = [file for file in TESTS.rglob("test_*.py") if long.search(file.read_text())]
-    files += (TESTS / "package").glob(f"*{PACKAGE_TESTS}")
+    long = re.compile(r"mark\.(long|package)\b")
+    files = [file for file in TESTS.rglob("*test*.py") if long.search(file.read_text())]
     names = {str(file.relative_to(ROOT)) for file in files}
-    names.discard("tests/support/harness/test_tiers.py")  # it only quotes the mark
     assert [name for name in names if files_of(name) is None] == []
     entries = {entry for part in PARTS for entry in part.work if isinstance(entry, Files)}
     assert entries - set(map(files_of, names)) == set()

@@ -50,6 +50,7 @@ def test_a_sample_of_the_matrix(setup):
     assert {story: found for story in stories if (found := unexplained(setup, story))} == {}
 
 
+@pytest.mark.integration
 def test_a_pair_serves_after_its_switch_has_flapped():
     async def work(site):
         await site.start()

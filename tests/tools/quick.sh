@@ -3,7 +3,7 @@
 # few examples, the same ones each time (tests/conftest.py).
 set -uo pipefail
 cd "$(dirname "$0")/../.."
-marks="not steady_clock and not ipvs and not integration and not long"
+marks="not steady_clock and not ipvs and not integration and not long and not package"
 # Each takes three seconds or more
 slowest=(
     tests/cli/test_{main,streams}.py tests/config/builder/test_compat_keeps.py
@@ -15,7 +15,7 @@ slowest=(
 )
 # Whole files that need more say so in their pytestmark: they would be imported in vain.
 mapfile -t files < <(
-    grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(root|ipvs|long)\b' tests |
+    grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(ipvs|integration|long|package)\b' tests |
         grep -vxFf <(printf '%s\n' "${slowest[@]}") | sort
 )
 work=$(mktemp -d)

@@ -1,6 +1,5 @@
 #!/bin/bash
-# Runs the layers of a target at once, and reports each.
-# tests/support/harness/tiers.py gives each test its target.
+# Runs the layers of a target at once, and reports each. Markers name the target of a test.
 #   test.sh              lint, the host's steady tests, and the README's claims in a VM
 #   test.sh claims       only that VM
 #   test.sh integration  the host's other tests, and all others that need ip_vs in two VMs
@@ -111,12 +110,13 @@ no_root() { PYTHONPATH=tests "$python" -m support.harness.privileges; }
 
 # host_layer MARKS OPTION...
 host_layer() {
-    start host "this machine" "${pytest[@]}" -q --lanes $host_lanes -m "$1 and not ipvs and not long" "${@:2}"
+    start host "this machine" "${pytest[@]}" -q --lanes $host_lanes -m "$1 and not ipvs and not long and not package" \
+        "${@:2}"
 }
 
 # vm_layers MACHINES MARKS WORD PURPOSE...: always in VMs, also if the running kernel has ip_vs
 vm_layers() {
-    local machines=$1 marks="$2 and ipvs and not long" where number index share
+    local machines=$1 marks="$2 and ipvs and not long and not package" where number index share
     local ask=("$python" -m lvskeeper.lab where --kernel "${LVSKEEPER_KERNEL:-usual}")
     if ! where=$("${ask[@]}" 2>&1); then
         start ipvs "no kernel" "${ask[@]}" # it fails, with the reason

@@ -228,6 +228,7 @@ def test_warnings_are_switched_off_in_the_file(
     assert (output["warnings"], output["switched_off"]) == (0, 2)
 
 
+@pytest.mark.integration
 def test_the_daemon_reads_a_file_by_the_same_options(tmp_path: Path) -> None:
     path = write(tmp_path, f"@a {LINTED}@b virtual_server 127.0.0.1 80 {{\n@b }}\n")
     assert len(load_file(path, LoadOptions(config_id="a", off=("LK0321",))).warnings) == 1
@@ -251,6 +252,7 @@ def test_a_code_that_does_not_exist_is_refused(
     assert "no code 'LK032'. Did you mean LK0" in capsys.readouterr().err
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_file_that_others_can_write_decides_what_runs_as_root(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]

@@ -508,6 +508,7 @@ def test_plan_plays_with_the_file_of_the_peer():
     assert "if script up fails on new, 192.0.2.10 has no service: until repaired" in done.out
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not PUBLIC.is_dir(), reason=f"the public pairs are not in {PUBLIC}")
 @pytest.mark.parametrize(
     ("pair", "cause"),

@@ -20,7 +20,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.views.snapshot import Snapshot
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 
 class Daemon:

@@ -20,7 +20,7 @@ from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAM]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAM]
 
 SERVICE = f"{VIPS4[0]}:80"
 FREE = "192.0.2.250"

@@ -147,6 +147,7 @@ def run_sequences(sides, seeds):
         assert sides.tool("-C")[0] == sides.ipvsadm("-C")[0] == 0
 
 
+@pytest.mark.integration
 def test_generated_commands_have_the_same_effect(sides):
     run_sequences(sides, range(3))
 

@@ -21,7 +21,7 @@ from support.networks.fullnat_net import (
 from lvskeeper.cli.ipvsadm.kernel import Kernel
 from lvskeeper.cli.ipvsadm.tool import Tool
 
-pytestmark = [pytest.mark.ipvs, pytest.mark.root]
+pytestmark = [pytest.mark.integration, pytest.mark.ipvs, pytest.mark.root]
 
 RULES = f"""\
 -A -t {VIP4}:{VPORT} -s rr -j enable

@@ -229,6 +229,7 @@ def test_keywords_of_others_are_ignored_as_in_keepalived() -> None:
         assert read(SERVICE.format(80, line), compat=True).config is not None
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived")
 @pytest.mark.parametrize(
     ("line", "taken"),

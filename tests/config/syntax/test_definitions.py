@@ -184,6 +184,7 @@ DOUBLES = "$A0=xxxxxxxxxx\n" + "".join(f"$A{i + 1}=${{A{i}}}${{A{i}}}\n" for i i
 SPREADS = "$A0=a\\\nb\n" + "".join(f"$A{i + 1}=${{A{i}}}\\\n${{A{i}}}\n" for i in range(40))
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("text", "message"),
     [

@@ -15,7 +15,7 @@ from lvskeeper.daemon.bfd.driver import BfdDriver
 from lvskeeper.daemon.ipc.bfd import SessionStatus
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 ONE, TWO = map(parse_address, ("127.0.0.2", "127.0.0.3"))
 

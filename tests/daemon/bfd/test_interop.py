@@ -16,7 +16,7 @@ from support.waiting import wait_until
 
 from lvskeeper.core.bfd.spec import SessionSpec
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 PEER4 = SessionSpec("peer", THERE4, HERE4, min_rx=0.2, min_tx=0.2, multiplier=5)
 """The detection time of a second is long enough for a busy machine."""

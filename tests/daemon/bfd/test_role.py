@@ -9,7 +9,7 @@ from support.vrrp.two_hosts import HERE4, HERE_LINK, THERE4, THERE_LINK, two_hos
 
 from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.mark.skipif(

@@ -29,7 +29,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.snapshot import CODES, Snapshot
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 
 def answering(delay: float = 0.0, *, dies: bool = False) -> Callable[[socket.socket], int]:

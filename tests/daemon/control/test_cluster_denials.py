@@ -14,7 +14,7 @@ from lvskeeper.daemon.control.cluster import Cluster
 from lvskeeper.daemon.ipc.requests import MergeDenials, Response
 from lvskeeper.observe.views.nodes import DirectorHealth
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 NAMES = ("one", "two", "three")
 ORDER = Denial("203.0.113.7", 1.0, None, "root", "one")

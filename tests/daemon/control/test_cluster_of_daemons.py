@@ -23,7 +23,7 @@ from lvskeeper.daemon.supervisor.supervisor import Settings
 from lvskeeper.observe.events.cluster import NodeConfigurationDiffers, NodeHealthDiffers
 from lvskeeper.observe.views.director import IpvsProcessView
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 OWN = os.uname().nodename.partition(".")[0]
 

@@ -26,7 +26,7 @@ from lvskeeper.observe.views.director import TrafficView
 from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.asyncio]
 
 VIP, SECOND = "192.0.2.100", "192.0.2.101"
 SERVER = "198.51.100.1:8080"

@@ -19,6 +19,7 @@ from lvskeeper.observe.views.public import SHOWN, public
 from lvskeeper.observe.views.snapshot import Snapshot
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_the_status_page_has_no_arguments_of_a_check(tmp_path: Path) -> None:
     incident = Incident()

@@ -23,6 +23,7 @@ from lvskeeper.daemon.control.status_page import serve_web
 from lvskeeper.lab.daemon import Daemon
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.timeout(10 * LIMIT),  # each test waits many times for a slow program
     pytest.mark.skipif(PROGRAM is None, reason="no browser (chromium) on this machine"),

@@ -6,7 +6,7 @@ import pytest
 
 from lvskeeper.daemon.control.turns import Turns
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 
 async def test_waiting_requests_share_an_answer_and_abandoned_ones_cost_nothing():

@@ -31,6 +31,7 @@ from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.observe.views.director import IpvsProcessView
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.asyncio,
     NEEDS_PROGRAMS,

@@ -19,7 +19,7 @@ from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 OTHERS = ("ip lvskeeper_access", "inet lvskeepers", "inet filter")
 

@@ -20,7 +20,12 @@ from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.ipc.requests import Override
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.timeout(600)]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.timeout(600),
+]
 
 LIPS = "local_address_group lips {\n  10.9.0.1-2 back0\n}\n"
 COOKIES = "  laddr_group_name lips\n  syn_proxy\n  syn_proxy_mss 1400\n  syn_proxy_wscale 7"

@@ -12,7 +12,7 @@ from support.networks.fullnat_net import empty_namespace, run
 from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import MAINLINE
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.asyncio, NEEDS_PROGRAMS]
 
 OLD, NEW = 1, 2
 FOR_CONNECTIONS = {"LIP", "FULLNAT rule", "access rule", "PROXY headers"}

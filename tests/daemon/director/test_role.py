@@ -46,7 +46,12 @@ from lvskeeper.observe.events.fullnat import OptionsPassedOver
 from lvskeeper.observe.events.syn_cookies import SynCounters
 from lvskeeper.observe.views.director import IpvsProcessView
 
-pytestmark = [pytest.mark.root, pytest.mark.steady_clock, pytest.mark.first_namespaces]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.steady_clock,
+    pytest.mark.first_namespaces,
+]
 
 LIPS = "local_address_group lips {\n  10.9.0.1-2 back0\n}\n"
 FULLNAT = configuration(*PORTS[:1], kind="FNAT", head=LIPS, extra="  laddr_group_name lips")

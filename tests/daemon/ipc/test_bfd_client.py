@@ -4,6 +4,7 @@ import asyncio
 import os
 
 import msgspec
+import pytest
 
 from lvskeeper.daemon.ipc.bfd import (
     MasterAddress,
@@ -17,6 +18,8 @@ from lvskeeper.daemon.ipc.bfd_client import BfdClient
 from lvskeeper.daemon.ipc.packets import packet_pair
 from lvskeeper.daemon.ipc.state_socket import StateSocket
 from lvskeeper.units import parse_address
+
+pytestmark = pytest.mark.integration
 
 WANTED = VrrpSessions(masters=(MasterAddress("eth0", parse_address("192.0.2.1"), 0.05),))
 

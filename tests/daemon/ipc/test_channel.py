@@ -10,7 +10,7 @@ import pytest
 from lvskeeper.daemon.ipc.channel import PIECE, Channel, EventBatch, FromRole, Heartbeat
 from lvskeeper.daemon.ipc.requests import Response
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 LONG = Response(1, msgspec.Raw(msgspec.json.encode("x" * 20 * PIECE)))
 

@@ -329,6 +329,7 @@ async def test_only_the_end_of_a_long_output_is_kept(
     assert MAX_OUTPUT - 2 <= len(outcome.output) <= MAX_OUTPUT
 
 
+@pytest.mark.integration
 @pytest.mark.steady_clock(off=True)
 async def test_a_flood_of_output_leaves_the_loop_free(outcomes: Outcomes) -> None:
     async with queue(outcomes, deadline=1, kill_delay=0.1) as runner:
@@ -394,6 +395,7 @@ asyncio.run(main())
     await until((tmp_path / "ended").exists)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_a_daemon_with_a_user_of_its_own_runs_scripts_as_others() -> None:
     code = """
@@ -424,6 +426,7 @@ asyncio.run(main())
     assert done.stdout.split() == ["nobody", "1"], done.stderr
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_security_refuses_what_others_may_write(
     runner: ScriptQueue, outcomes: Outcomes, tmp_path: Path
@@ -440,6 +443,7 @@ async def test_security_refuses_what_others_may_write(
     assert (await outcomes.wait_for(2))[1].ok
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize(
     ("user", "group", "ids"),

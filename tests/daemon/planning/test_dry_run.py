@@ -16,7 +16,12 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.reader import ReadingSocket
 from lvskeeper.observe.events.dry_run import WouldDo, WouldDoNothing
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock,
+]
 
 LIPS = "local_address_group lips {\n  203.0.113.10-11 back0\n}\n"
 VIP = "198.51.100.1"

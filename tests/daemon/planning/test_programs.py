@@ -39,6 +39,7 @@ def test_a_new_virtual_server_has_no_clients_to_interrupt() -> None:
     ]
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @NEEDS_PROGRAMS
 def test_without_a_daemon_the_devices_count() -> None:

@@ -39,6 +39,7 @@ def test_no_file_of_the_router_has_a_breach():
     assert [(file.name, found) for file in files for found in breaches(file.read_text())] == []
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_each_feature_has_one_entry(tmp_path):
     components = make_components(Shared(print, print, tmp_path), None)

@@ -3,6 +3,7 @@
 import asyncio
 from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 from support.observe.problem_cases import after
 
@@ -11,6 +12,8 @@ from lvskeeper.daemon.router.base.component import Shared
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.system.scheduling import Refused
 from lvskeeper.observe.status.notes import note_lines
+
+pytestmark = pytest.mark.integration
 
 
 def test_a_refused_priority_is_a_note_until_a_reload_succeeds(monkeypatch):

@@ -4,6 +4,7 @@ import signal
 import socket
 import subprocess
 
+import pytest
 from support.harness.process_state import alive
 from support.waiting import wait_until
 
@@ -61,6 +62,7 @@ def test_a_signal_is_named() -> None:
     assert describe_status(9) == "killed by SIGKILL"
 
 
+@pytest.mark.integration
 def test_a_broken_callback_ends_a_role_rather_than_half_of_it() -> None:
     def main(_sock: socket.socket) -> int:
         async def role() -> None:
@@ -99,6 +101,7 @@ def test_programs_of_a_child_can_be_stopped_by_signals() -> None:
         assert not ignored & (1 << (number - 1)), number.name
 
 
+@pytest.mark.integration
 def test_a_child_that_is_to_die_with_its_parent_does() -> None:
     def parent(sock: socket.socket) -> int:
         def hangs(own: socket.socket) -> int:

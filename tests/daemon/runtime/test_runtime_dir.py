@@ -9,6 +9,8 @@ import pytest
 from lvskeeper.daemon.runtime.runtime_dir import take_run_dir, write_pid_file
 from lvskeeper.errors import ExitStatus, OperatorError
 
+pytestmark = pytest.mark.integration
+
 
 def mode(path: Path) -> int:
     return path.stat().st_mode & 0o777

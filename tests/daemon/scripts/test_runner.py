@@ -54,6 +54,7 @@ async def test_a_program_that_fails_hangs_or_is_not_there(runner: ScriptRunner) 
         await runner.run_program(["/no/where"], b"", 30)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_a_script_of_another_user_can_open_its_output(runner: ScriptRunner) -> None:
     script = sh("set -e; cat /dev/stdin; echo out >/dev/stdout; echo error >/dev/stderr")
@@ -61,6 +62,7 @@ async def test_a_script_of_another_user_can_open_its_output(runner: ScriptRunner
     assert (result.code, result.output) == (0, "in out\nerror")
 
 
+@pytest.mark.integration
 @pytest.mark.steady_clock(off=True)
 async def test_much_output_is_read_beside_endless_output(runner: ScriptRunner) -> None:
     stop = asyncio.Event()
@@ -160,6 +162,7 @@ def mask(*names: str) -> int:
     return sum(1 << NAMES.index(name) for name in names)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_a_script_has_the_capabilities_that_its_purpose_needs(folder: Path) -> None:
     look = ["/bin/grep", "CapEff", "/proc/self/status"]
@@ -177,6 +180,7 @@ async def test_a_script_has_the_capabilities_that_its_purpose_needs(folder: Path
     ]  # fmt: skip
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_common_tracking_scripts_see_processes_of_other_users(folder: Path) -> None:
     program = folder / "lvsk-web"
@@ -200,6 +204,7 @@ async def test_common_tracking_scripts_see_processes_of_other_users(folder: Path
     assert [code for code, _, _ in ends] == [0, 0, 0, 0, 1], ends
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_only_root_may_be_replaced_by_the_user_of_the_service(folder: Path) -> None:
     who = ["id", "-u"]

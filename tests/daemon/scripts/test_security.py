@@ -7,7 +7,7 @@ import pytest
 
 from lvskeeper.daemon.scripts.security import weak_command, weak_place, weak_program
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 NOBODY = pwd.getpwnam("nobody").pw_uid
 

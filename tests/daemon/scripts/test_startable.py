@@ -21,7 +21,7 @@ from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.kernel.system.accounts import Account
 from lvskeeper.kernel.system.config_files import LocalFiles
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 GOOD = b"#!/bin/sh\nexit 0\n"
 TRUE = Path("/bin/true").read_bytes()

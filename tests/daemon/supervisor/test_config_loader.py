@@ -11,7 +11,7 @@ from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.daemon.supervisor import config_loader
 from lvskeeper.daemon.supervisor.config_loader import ConfigLoader
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 SITE = """
 virtual_server 192.0.2.1 80 {

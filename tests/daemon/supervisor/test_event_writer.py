@@ -10,7 +10,7 @@ from lvskeeper.daemon.supervisor import event_writer
 from lvskeeper.daemon.supervisor.event_writer import EventWriter
 from lvskeeper.observe.logs.event_store import HEAD, NAME
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 
 @pytest.fixture

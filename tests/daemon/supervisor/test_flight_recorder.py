@@ -20,7 +20,7 @@ from lvskeeper.observe.views.recording import RouterFlight, read_flight
 if TYPE_CHECKING:
     from lvskeeper.observe.events.event import Event
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 
 @pytest.fixture(autouse=True)

@@ -17,7 +17,7 @@ from lvskeeper.daemon.notify.vrrp_text import alert
 from lvskeeper.daemon.specs.common import MailSpec
 from lvskeeper.daemon.supervisor.mail_queue import MailQueue
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 
 class Results:

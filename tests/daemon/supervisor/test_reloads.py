@@ -20,7 +20,7 @@ from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.views.snapshot import ReloadView
 
-pytestmark = [pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 
 OTHER = GOOD.replace("198.51.100.1", "198.51.100.2")
 THIRD = GOOD.replace("198.51.100.1", "198.51.100.3")

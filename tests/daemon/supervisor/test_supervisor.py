@@ -25,6 +25,8 @@ from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.router import RouterView
 from lvskeeper.observe.views.snapshot import Snapshot
 
+pytestmark = pytest.mark.integration
+
 
 def leaves_something(sock: socket.socket) -> int:
     sock.sendall(encode(Heartbeat()))

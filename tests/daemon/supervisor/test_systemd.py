@@ -77,6 +77,7 @@ def test_nothing_is_sent_without_a_socket_of_systemd() -> None:
     assert notifier.watchdog_limit == 0.0
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_each_message_is_one_datagram(systemd: Systemd) -> None:
@@ -103,6 +104,7 @@ async def test_each_message_is_one_datagram(systemd: Systemd) -> None:
     assert stopping == "STOPPING=1\nSTATUS=stopping: SIGTERM"
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_an_abstract_socket_will_do() -> None:
@@ -117,6 +119,7 @@ async def test_an_abstract_socket_will_do() -> None:
         notifier.close()
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_a_busy_systemd_gets_every_message_later(systemd: Systemd) -> None:
@@ -136,6 +139,7 @@ async def test_a_busy_systemd_gets_every_message_later(systemd: Systemd) -> None
     assert kinds == ["READY=1", "RELOADING=1", "READY=1"]
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_a_restarted_systemd_is_found_again(systemd: Systemd) -> None:
@@ -186,6 +190,7 @@ def test_a_role_without_any_heartbeat_counts_from_the_first_question() -> None:
     assert not motion.all_move(["director", "router"], 111.0, 10.0)
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_the_watchdog_is_fed_only_while_all_roles_make_progress(systemd: Systemd) -> None:
@@ -205,6 +210,7 @@ async def test_the_watchdog_is_fed_only_while_all_roles_make_progress(systemd: S
     assert systemd.notifications().count("WATCHDOG=1") == 4
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_the_status_line_has_the_numbers(systemd: Systemd) -> None:
@@ -225,6 +231,7 @@ async def test_the_status_line_has_the_numbers(systemd: Systemd) -> None:
     ]
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_the_supervisor_reports_its_whole_life(
@@ -249,6 +256,7 @@ async def test_the_supervisor_reports_its_whole_life(
     ]  # fmt: skip
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.steady_clock(skip=False)
 async def test_a_refused_configuration_is_never_ready(

@@ -46,6 +46,7 @@ from lvskeeper.daemon.tracking.processes import matches
 from lvskeeper.daemon.tracking.trackers import Tracking
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.asyncio,
     pytest.mark.steady_clock(skip=False),
     pytest.mark.first_namespaces,

@@ -21,7 +21,10 @@ from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import Agent, CheckKind, CheckSpec, QuorumSpec
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 
-pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="no haproxy")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(shutil.which("haproxy") is None, reason="no haproxy"),
+]
 
 STEPS = 8
 AT_ONCE = 50

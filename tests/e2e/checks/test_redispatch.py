@@ -106,6 +106,7 @@ async def restarts_in_turn(service, daemon, _lab):
     return visits
 
 
+@pytest.mark.integration
 def test_no_new_connection_fails_when_a_real_server_dies(tmp_path):
     play(tmp_path, [
         (Service("NAT", "lb_algo wlc"), moves("silent")),
@@ -123,6 +124,7 @@ def test_no_new_connection_fails_when_a_real_server_dies(tmp_path):
     ])  # fmt: skip
 
 
+@pytest.mark.integration
 def test_the_servers_restart_one_by_one(tmp_path):
     play(tmp_path, [
         (Service("FNAT", "lb_algo wlc"), restarts_in_turn),
@@ -131,6 +133,7 @@ def test_the_servers_restart_one_by_one(tmp_path):
     ])  # fmt: skip
 
 
+@pytest.mark.integration
 def test_a_closed_port_of_a_group_costs_only_its_own_clients(tmp_path):
     first, second = Service("NAT", check=PASSING_CHECK), Service("NAT", check=PASSING_CHECK)
     group = f"virtual_server_group both {{\n{first.vip} 8000\n{first.vip} 8001\n}}\n"

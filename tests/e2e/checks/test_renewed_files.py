@@ -12,7 +12,7 @@ from support.waiting import wait_until
 from lvskeeper.cli.client import Client
 from lvskeeper.observe.status.problem_list import list_problems
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 CHECK = """SSL_GET {
   connect_ip 127.0.0.1

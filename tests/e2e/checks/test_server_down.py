@@ -104,6 +104,7 @@ def healthy(director: Namespace) -> Iterator[None]:
         yield
 
 
+@pytest.mark.integration
 def test_clients_of_a_failed_server_reach_a_living_one(tmp_path: Path) -> None:
     services = (*STREAMS, *FLOWS, *SPARED)
     file = tmp_path / "lvskeeper.conf"

@@ -34,6 +34,7 @@ from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import parse_address
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.ipvs,
     pytest.mark.first_namespaces,

@@ -108,6 +108,7 @@ def command(daemon, capsys, *words):
     return status, "".join(capsys.readouterr())
 
 
+@pytest.mark.integration
 def test_each_kind_of_service_refuses_the_same_clients(tmp_path, capsys):
     file = tmp_path / "lvskeeper.conf"
 

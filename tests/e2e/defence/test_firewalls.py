@@ -42,7 +42,7 @@ from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import VIPS4, Laboratory, Plan
 from lvskeeper.observe.views.snapshot import ReloadView
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(900)]
 
 WAIT_TIMEOUT = 60.0
 """Seconds; an emulated machine needs several times as long as a real one."""

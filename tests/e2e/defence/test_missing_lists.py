@@ -14,7 +14,7 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import inside
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 ADDRESSES = {"client": "192.0.2.100", "gateway": "192.0.2.254"}
 

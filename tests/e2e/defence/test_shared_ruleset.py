@@ -11,7 +11,7 @@ from support.waiting import wait_until
 
 from lvskeeper.lab.daemon import Daemon
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 ALL = EVERYTHING + web_service(in_instance="no_accept\n")
 SECOND = every_service(port=81, lip="10.9.0.2", announce=False) + web_service(

@@ -209,6 +209,7 @@ def test_without_a_flood_no_client_hangs(site: Site, loss: int) -> None:
     assert not any(one.answered for one in site.cookies())
 
 
+@pytest.mark.integration
 def test_connections_outlive_the_begin_and_the_end_of_a_flood(site: Site) -> None:
     webs = [one for one in SERVICES if one.port == CLIENT_FIRST]
     with contextlib.ExitStack() as stack:

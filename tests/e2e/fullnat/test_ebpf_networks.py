@@ -33,7 +33,7 @@ from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, VIPS6
 from lvskeeper.lab.vm.kernels import inside_vm
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, NEEDS_PROGRAMS]
 
 CLIENTS = 8
 POLL = 1.0

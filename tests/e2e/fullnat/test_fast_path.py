@@ -139,6 +139,7 @@ async def fall_silent_together(twins):
     assert [one.since(mark) for one in twins.both] == [0, 0]
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("complete", ["client and server", "director"])
 @pytest.mark.parametrize(
     "site", ["stand-in", pytest.param("ipvs", marks=pytest.mark.ipvs)], indirect=True
@@ -333,6 +334,7 @@ async def test_a_path_becomes_narrower(site, narrow, ipv6):
     assert re.findall(r"pmtu:(\d+)", shown) == ["1300"] * 2
 
 
+@pytest.mark.integration
 @ALSO_WITHOUT
 @pytest.mark.steady_clock(skip=False)
 async def test_a_firewall_stops_open_connections_at_once(site):
@@ -485,6 +487,7 @@ async def test_ipvs_rewrites_ftp(site):
             assert b"(198,51,100,1,200,1)" in reply
 
 
+@pytest.mark.integration
 @ALSO_WITHOUT
 async def test_conntrack_keeps_idle_connections_and_notices_their_end(site):
     await site.configure(USUAL)
@@ -607,6 +610,7 @@ async def test_doctor_names_what_prevents_it(site):
         await site.run("ip link del policed")
 
 
+@pytest.mark.integration
 @ALSO_WITHOUT
 @pytest.mark.steady_clock(skip=False)
 async def test_connections_outlive_reloads_and_deaths_and_nothing_stays_behind(site):

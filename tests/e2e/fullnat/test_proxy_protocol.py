@@ -45,6 +45,7 @@ from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import parse_address
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.timeout(1200),
     NEEDS_PROGRAMS,

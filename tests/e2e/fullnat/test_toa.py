@@ -137,6 +137,7 @@ def site(
         yield made
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("vip", [VIPS4[0], VIPS6[0]])
 def test_servers_see_the_client_with_and_without_syn_cookies(site: Site, vip: str) -> None:
     for port in (PLAIN, COOKIES):
@@ -144,6 +145,7 @@ def test_servers_see_the_client_with_and_without_syn_cookies(site: Site, vip: st
     assert {page.peer for page in site.query(vip, WITHOUT)} <= LIPS
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("vip", [VIPS4[0], VIPS6[0]])
 def test_servers_that_use_syn_cookies_themselves_see_the_client(site: Site, vip: str) -> None:
     for server in site.lab.servers:

@@ -29,7 +29,7 @@ from lvskeeper.lab.topology import (
     real_server,
 )
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
 LIPS4, LIPS6 = local_addresses(1)
 OTHER_LIP = "10.0.0.30"

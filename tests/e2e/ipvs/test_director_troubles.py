@@ -25,7 +25,12 @@ from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import VIPS4
 from lvskeeper.lab.vm.kernels import inside_vm
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.first_namespaces]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.ipvs,
+    pytest.mark.first_namespaces,
+]
 
 VIP = VIPS4[0]
 FULLNAT = "lb_kind FNAT\nladdr_group_name lips"

@@ -82,6 +82,7 @@ def _datagrams():
     return socket.socket(type=socket.SOCK_DGRAM)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("scheduler", "more"),
     [("rr", ""), pytest.param("mh", "persistence_timeout 600", marks=pytest.mark.long)],

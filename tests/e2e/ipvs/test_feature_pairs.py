@@ -33,6 +33,8 @@ from lvskeeper.lab.topology import BACK, DIRECT, FRONT, Laboratory, Plan, real_s
 from lvskeeper.observe.views.director import OverridesView
 from lvskeeper.observe.views.snapshot import ReloadView
 
+pytestmark = pytest.mark.integration
+
 CLIENTS = 8
 """Services that are asked at the same time."""
 

@@ -23,7 +23,7 @@ from lvskeeper.core.ipvs.codec.encode import Command
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.errors import ExitStatus
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP: Final = "198.51.100.1"
 NAME: Final = f"tcp {VIP}:80"

@@ -55,6 +55,7 @@ def test_without_the_filter_clients_are_refused(lab: Laboratory) -> None:
     assert all("Errno 111" in error for error in counts.errors), counts
 
 
+@pytest.mark.integration
 def test_with_the_filter_none_is(lab: Laboratory) -> None:
     counts = counts_of(lab, "filter")
     assert counts.failed == 0, counts

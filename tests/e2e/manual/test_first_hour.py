@@ -51,7 +51,7 @@ from lvskeeper.lab.topology import VIPS4, Laboratory, real_server
 from lvskeeper.lab.vm.kernels import ipvs_is_here
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.timeout(1800)]
 
 PAGE = Path(__file__).with_name("first_hour.md")
 FILE = "/etc/keepalived/keepalived.conf"

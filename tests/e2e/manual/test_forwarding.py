@@ -58,6 +58,7 @@ def doctor(network, method):
     return json.loads(done.stdout)
 
 
+@pytest.mark.integration
 def test_direct_routing(network, tmp_path):
     names = ("near1", "near2")
     start_servers([Server(network[name], name, http=[80]) for name in names])

@@ -12,7 +12,7 @@ from support.waiting import wait_until
 
 from lvskeeper.lab.servers import Server, start_servers
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs]
 
 
 @contextlib.contextmanager

@@ -17,7 +17,7 @@ from lvskeeper.lab.topology import VIPS4, real_server
 if TYPE_CHECKING:
     import subprocess
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
 VIP = VIPS4[0]
 DEAD = "10.1.1.99"

@@ -15,6 +15,7 @@ from support.waiting import wait_until
 from lvskeeper.lab.daemon import Daemon
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
 ]

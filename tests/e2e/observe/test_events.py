@@ -11,7 +11,7 @@ import pytest
 from support.daemon.commands import command as run
 from support.vrrp.daemon_site import instance, site
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 def command(run_dir: Path, *options: str) -> list[str]:

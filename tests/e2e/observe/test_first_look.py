@@ -10,7 +10,7 @@ from lvskeeper.cli.main import main
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_head
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SERVER = SERVERS["near1"]
 NGINX = """

@@ -14,7 +14,7 @@ from lvskeeper.core.vrrp.replay import differences, replay
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.observe.views.recording import read_flight
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 def test_a_failover_is_dumped_on_demand_and_replays(tmp_path: Path) -> None:

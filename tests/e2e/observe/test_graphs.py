@@ -9,7 +9,7 @@ from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import VIPS4, real_server
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs]
 
 SERVICE = f"{VIPS4[0]}:80"
 SERVER = f"{real_server(1)[0]}:8080"

@@ -16,7 +16,7 @@ from lvskeeper.observe.metrics.dashboards import RULES
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP, PROMETHEUS = address(FRONT, VIRTUAL), address(FRONT, CLIENT)
 ALERT_TIMEOUT = 240

@@ -21,7 +21,7 @@ from support.waiting import wait_until
 from lvskeeper.cli.client import Client
 from lvskeeper.core.vrrp.states import MASTER_DOWN, Cause
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.timeout(300)]
 
 INTERVAL = 0.5
 """Seconds between two adverts, and between two runs of the script."""

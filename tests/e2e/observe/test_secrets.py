@@ -12,7 +12,7 @@ from support.vrrp.daemon_site import instance, site
 
 from lvskeeper.lab.daemon import Daemon
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.timeout(300)]
 
 WAIT_TIMEOUT = 100.0
 """Seconds: a VM without KVM is slow."""

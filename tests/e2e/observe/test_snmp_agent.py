@@ -12,6 +12,8 @@ from support.waiting import LIMIT, wait_until
 from lvskeeper.core.snmp.agentx import TOO_BIG
 from lvskeeper.lab.netns import inside
 
+pytestmark = pytest.mark.integration
+
 STATE, BACKUP, MASTER, FAULT = "2.3.1.4.1", 1, 2, 3
 STATE_OID = bytes.fromhex("060e2b06010401ca7264050203010401")
 INSTANCE = """

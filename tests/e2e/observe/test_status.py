@@ -15,7 +15,7 @@ from support.vrrp.lan import wait_until
 from support.vrrp.two_hosts import DEVICE
 from support.waiting import LIMIT
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 def ask(run_dir: Path, *arguments: str) -> Done:

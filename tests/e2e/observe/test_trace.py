@@ -38,7 +38,7 @@ from lvskeeper.lab.topology import (
 )
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(600), NEEDS_PROGRAM]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.timeout(600), NEEDS_PROGRAM]
 
 HTTP, COOKIES, IDLE, ECHO, CLOSED = 80, 81, 82, 53, 84
 """Ports of the virtual servers; the last has none."""

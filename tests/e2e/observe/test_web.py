@@ -18,7 +18,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.metrics.catalogue import METRICS
 from lvskeeper.observe.metrics.metric import Suite
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.fixture(scope="module")

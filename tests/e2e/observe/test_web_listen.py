@@ -12,7 +12,7 @@ from lvskeeper.daemon.control.remote_web import MAX_PER_CLIENT
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import inside
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 PORT = 9650
 PERMITTED, OTHER = address(FRONT, CLIENT), address(FRONT, 77)

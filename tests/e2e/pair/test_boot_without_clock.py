@@ -8,7 +8,7 @@ from support.pair.joined_pair import SERVERS, joined_pair, web_service
 from support.paths import ROOT
 from support.waiting import wait_until
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 FIRST, SECOND = SERVERS.values()
 TEXT = web_service(in_instance="    version 3\n    advert_int 0.3\n")

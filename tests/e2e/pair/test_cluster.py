@@ -29,6 +29,7 @@ CLIENTS = 12
 """Enough that both directors have some."""
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(not has_frr(), reason="FRR is not installed"),
 ]

@@ -25,7 +25,7 @@ from lvskeeper.lab.pair import (
     skew,
 )
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
 VIPS: Final = (VIP4, VIP6)
 ADVERT_INTERVAL: Final = 1.0

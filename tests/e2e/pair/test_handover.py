@@ -17,7 +17,7 @@ from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.observe.page.overview import directors
 from lvskeeper.observe.status.problem_list import list_problems
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 QUICK = 0.2
 """The advert interval of the tests that measure no time."""

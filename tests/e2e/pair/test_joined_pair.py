@@ -69,6 +69,7 @@ def served_by(client):
     return {ask(client, VIP).server for _ in range(6)}
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     ("pair", "doubt"),
     [
@@ -138,6 +139,7 @@ def test_without_state_sync_a_handover_says_how_many_connections_it_ends(pair):
         assert not connections.survivors().get("idle")
 
 
+@pytest.mark.integration
 def test_the_answer_follows_a_firewall_and_a_link_that_is_created_again(pair):
     hosts, one, two = pair
     one.start(master=True)

@@ -19,7 +19,7 @@ from support.waiting import wait_until
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.vm.kernels import inside_vm
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 FIRST = SERVERS["near1"]
 INSTANCES = web_service(

@@ -9,7 +9,7 @@ from support.waiting import wait_until
 
 from lvskeeper.lab.netns import set_sysctls
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 FIRST = SERVERS["near1"]
 

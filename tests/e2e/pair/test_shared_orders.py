@@ -14,7 +14,7 @@ from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.page import overview
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 FIRST, SECOND = SERVERS.values()
 BOTH = {21: 1, 22: 1}

@@ -34,7 +34,7 @@ from lvskeeper.lab.topology import CLIENT4
 from lvskeeper.observe.events.fullnat import RulesetRepaired
 from lvskeeper.observe.views.director import StateSyncView
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(600)]
 
 EACH: Final = 10
 TALKING: Final = (

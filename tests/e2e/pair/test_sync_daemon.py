@@ -10,7 +10,7 @@ from support.daemon.commands import output
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.topology import FRONT, Laboratory, Plan
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs]
 
 ROUTER = f"""
 vrrp_instance VI_1 {{

@@ -13,7 +13,7 @@ from support.waiting import wait_until
 from lvskeeper.daemon.runtime.spare_dir import dir_in_use
 from lvskeeper.errors import ExitStatus
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 FIRST, SECOND = SERVERS.values()
 CLIENT = "192.0.2.66"

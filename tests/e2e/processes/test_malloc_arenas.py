@@ -7,7 +7,7 @@ import pytest
 from support.kernel.toa import without_ipvs
 from support.vrrp.daemon_site import VIP, instance, site
 
-pytestmark = [pytest.mark.root, pytest.mark.cold]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.cold]
 
 SERVICE = f"""
 virtual_server {VIP} 80 {{

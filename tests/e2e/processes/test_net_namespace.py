@@ -18,7 +18,7 @@ from lvskeeper.errors import ExitStatus
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP = "192.0.2.10"
 INSTANCE = f"""

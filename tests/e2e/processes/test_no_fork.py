@@ -16,6 +16,7 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.topology import VIPS4, Laboratory, Plan, real_server
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.cold,
     pytest.mark.first_namespaces,

@@ -10,6 +10,7 @@ from support.vrrp.daemon_site import VIP, instance, site
 from support.vrrp.lan import OWN, THEIRS, wait_until
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(
         not old_kernel.SUPPORTED, reason="the filter knows the system calls of x86_64 only"

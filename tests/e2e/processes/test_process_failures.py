@@ -16,7 +16,7 @@ from support.waiting import wait_until
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SERVICE = (
     f"virtual_server {VIP} 80 {{\nprotocol TCP\nlb_kind DR\nreal_server 192.0.2.3 80 {{\n}}\n}}\n"

@@ -76,6 +76,7 @@ def test_a_broken_file(tmp_path: Path, good: Path) -> None:
     assert '"configuration_refused"' in done.stderr
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @without_ipvs
 def test_a_kernel_without_ipvs(tmp_path: Path, good: Path) -> None:
@@ -87,6 +88,7 @@ def test_a_kernel_without_ipvs(tmp_path: Path, good: Path) -> None:
         assert "Traceback" not in done.stderr
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.ipvs
 def test_without_the_privilege() -> None:
@@ -106,6 +108,7 @@ def test_without_the_privilege() -> None:
         assert "Traceback" not in done.stderr
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_router_without_the_privilege_does_not_take_itself_for_the_only_one() -> None:
     with tempfile.TemporaryDirectory() as folder:
@@ -122,6 +125,7 @@ def test_a_router_without_the_privilege_does_not_take_itself_for_the_only_one() 
     assert "Traceback" not in done.stderr
 
 
+@pytest.mark.integration
 @without_ipvs
 def test_a_router_alone_needs_no_plan_of_tables(tmp_path: Path) -> None:
     good = tmp_path / "router.conf"
@@ -136,6 +140,7 @@ def test_a_router_alone_needs_no_plan_of_tables(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_runtime_directory_that_cannot_be_made(good: Path) -> None:
     good.parent.chmod(0o755)

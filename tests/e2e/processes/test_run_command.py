@@ -28,7 +28,7 @@ from lvskeeper.cli.main import main
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
-pytestmark = [pytest.mark.root, pytest.mark.cold]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.cold]
 
 CONFIG = f"""
 vrrp_instance VI_1 {{

@@ -126,6 +126,7 @@ def stop(director: Container) -> None:
     assert "192.0.2.10/" not in director.run("ip", "address").stdout
 
 
+@pytest.mark.integration
 def test_the_unit_serves_a_client_as_its_user_and_gets_its_programs(
     director: Container, client: Namespace
 ) -> None:

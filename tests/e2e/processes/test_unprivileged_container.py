@@ -15,7 +15,7 @@ from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import set_sysctls
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP = """
 vrrp_check haproxy {

@@ -267,6 +267,7 @@ STEPS = [
 ]
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.asyncio
 async def test_a_director_does_at_a_reload_what_the_plan_says(tmp_path: Path) -> None:

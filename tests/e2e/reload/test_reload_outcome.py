@@ -19,7 +19,7 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import VIPS4, Laboratory, Plan, real_server
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 OTHER: Final = "192.0.2.106"
 LATE: Final = "late0"

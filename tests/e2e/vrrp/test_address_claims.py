@@ -17,7 +17,7 @@ from lvskeeper.daemon.router.addresses.claim_listener import UPDATE_DELAY
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
 from lvskeeper.units import format_address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 ADDRESSES: Final = {4: parse_address(VIP), 6: parse_address("2001:db8::100")}
 ONCE: Final = ("garp_master_repeat 1", "garp_master_delay 0")

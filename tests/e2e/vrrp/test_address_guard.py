@@ -14,7 +14,7 @@ from support.vrrp.two_hosts import DEVICE
 
 from lvskeeper.daemon.router.role import UPKEEP_INTERVAL
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 FENCE: Final = 2.0
 

@@ -16,7 +16,7 @@ from support.vrrp.lan import OWN, PROMPT, THEIRS, wait_until
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 MOVING, THIRD = "192.0.2.106", "192.0.2.107"
 INTERVAL: Final = 0.3

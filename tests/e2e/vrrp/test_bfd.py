@@ -10,7 +10,7 @@ from support.waiting import wait_until
 from lvskeeper.core.bfd.spec import SessionSpec
 from lvskeeper.lab.daemon import Daemon
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SESSION = """
 bfd_instance gateway {{

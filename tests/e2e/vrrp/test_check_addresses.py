@@ -15,7 +15,7 @@ from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_head
 from lvskeeper.observe.views.public import public
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP4, VIP6, OWN = "192.0.2.10", "2001:db8:77::10", "203.0.113.7"
 TCP, UDP = "TCP_CHECK", "UDP_CHECK"

@@ -13,7 +13,7 @@ from support.vrrp.lan import OWN, THEIRS
 from support.vrrp.two_hosts import DEVICE
 from support.waiting import LIMIT
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 BFD: Final = "no BFD packet from the master"
 FAST: Final = ("down_timer_adverts 60", "fast_failover 100 5")

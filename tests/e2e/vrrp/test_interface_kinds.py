@@ -26,7 +26,7 @@ from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.timeout(600)]
 
 LINK, VRF, GROUP, PORT = "lan0", "blue", 7, 8080
 WAIT_TIMEOUT = 90.0

@@ -24,6 +24,7 @@ from lvskeeper.core.vrrp.states import State
 from lvskeeper.units import format_address, parse_address
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(not HAS_KEEPALIVED, reason="needs keepalived"),
 ]

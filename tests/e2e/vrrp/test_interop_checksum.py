@@ -17,7 +17,7 @@ from support.waiting import wait_until
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.units import format_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.mark.skipif(not HAS_KEEPALIVED, reason="needs keepalived")

@@ -19,6 +19,7 @@ from lvskeeper.core.vrrp.wire.auth import AuthKind
 from lvskeeper.units import format_address, parse_address
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(not HAS_KEEPALIVED, reason="needs keepalived"),
 ]

@@ -26,6 +26,7 @@ from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.units import format_address, parse_address
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(not HAS_FRR, reason="needs FRR with vrrpd"),
 ]

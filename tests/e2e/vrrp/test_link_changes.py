@@ -13,7 +13,7 @@ from support.vrrp.two_hosts import DEVICE
 from lvskeeper.core.vrrp.wire.validate import Received
 from lvskeeper.units import format_address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 LATE: Final = "late0"
 

@@ -15,7 +15,7 @@ from support.waiting import LIMIT, wait_until
 from lvskeeper.core.vrrp.wire.packet import ChecksumKind, summed
 from lvskeeper.core.vrrp.wire.validate import Received
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 INTERVAL: Final = 2.0
 """Seconds; long enough to distinguish silence from a resignation on a busy machine."""

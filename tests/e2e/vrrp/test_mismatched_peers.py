@@ -9,7 +9,7 @@ from support.daemon.commands import output
 from support.vrrp.daemon_site import instance, site
 from support.vrrp.lan import OWN, THEIRS, wait_until
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 ENOUGH = 20
 """Adverts of each kind; only the first is logged."""

@@ -14,7 +14,7 @@ from support.vrrp.daemon_site import Site, instance, site
 from support.vrrp.lan import OWN, wait_until
 from support.vrrp.two_hosts import DEVICE
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 PORT = 2525
 USER = "nobody"

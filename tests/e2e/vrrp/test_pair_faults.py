@@ -14,7 +14,7 @@ from support.vrrp.lan import OWN, THEIRS, wait_until
 from lvskeeper.daemon.router.addresses.vmacs import link_local
 from lvskeeper.units import format_address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 STRONG, WEAK = instance(priority=200), instance(priority=100)
 

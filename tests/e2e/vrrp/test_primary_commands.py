@@ -14,7 +14,7 @@ from support.waiting import LIMIT, wait_until
 
 from lvskeeper.errors import ExitStatus
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 PATRONI = """
 import http.server, pathlib, sys

@@ -14,6 +14,7 @@ from support.vrrp.vip_site import Director
 from support.waiting import wait_until
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(
         not all(map(shutil.which, ("keepalived", "curl"))), reason="needs keepalived and curl"

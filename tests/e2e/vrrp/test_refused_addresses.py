@@ -16,7 +16,7 @@ from support.waiting import wait_until
 from lvskeeper.lab.daemon import START_TIMEOUT
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SIDE: Final = "side0"
 BESIDE: Final = "198.51.100.100"

@@ -14,7 +14,7 @@ from support.vrrp.two_hosts import DEVICE
 
 from lvskeeper.core.vrrp.states import Cause
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 OTHER: Final = "192.0.2.106"
 

@@ -15,7 +15,7 @@ from support.waiting import LIMIT, wait_until
 from lvskeeper.core.resources.resource import LONGEST_PAUSE
 from lvskeeper.errors import ExitStatus
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 RESOURCE = f"""vrrp_resource address {{
 start_command "{API}/claim"

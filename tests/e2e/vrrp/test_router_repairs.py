@@ -31,7 +31,7 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 OWN: Final = "192.0.2.1"
 """The machine's own address on :data:`DEVICE`."""

@@ -205,6 +205,7 @@ def stack():
         yield made
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "kind",
     [Script, *(pytest.param(it, marks=pytest.mark.long) for it in (Process, File, Interface, Bfd))],

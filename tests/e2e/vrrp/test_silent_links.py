@@ -13,7 +13,7 @@ from lvskeeper.core.vrrp.machine.timers import master_down_time
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 MAX_OUTAGE = master_down_time(3, 120, 1.0) + 1
 MAX_RETURN = 0.1

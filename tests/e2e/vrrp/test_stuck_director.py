@@ -10,7 +10,7 @@ from support.vrrp.lan import OWN, THEIRS
 from lvskeeper.daemon.director.role import BEAT_INTERVAL
 from lvskeeper.daemon.router.fitness.ipvs_process import RECHECK_DELAY
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 
 TIMEOUT = 3.0
 TURN = 0.5

@@ -30,7 +30,7 @@ from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import Laboratory, Plan, real_server
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.timeout(600)]
 
 INTERVAL: Final = 3.0
 

@@ -15,7 +15,7 @@ from support.waiting import LIMIT
 from lvskeeper.lab.netns import inside
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 TRACK = "track_script {\n check\n }"
 

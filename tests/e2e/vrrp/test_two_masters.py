@@ -22,7 +22,7 @@ from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 ADDRESS: Final = parse_address(VIP)
 CLIENTS, PORT = 20, 7

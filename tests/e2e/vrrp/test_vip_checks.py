@@ -12,7 +12,7 @@ from support.vrrp.vip_recipes import RECIPES, Program, manual_file, start_upstre
 from support.vrrp.vip_site import Director, move_the_vip, settled, takeovers
 from support.waiting import wait_until
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 BOUNDS = {"haproxy": 7.61, "dns": 9.61, "api": 7.61}
 """`fall` times (`interval` plus `timeout`), plus the master-down time."""

@@ -18,7 +18,7 @@ from lvskeeper.kernel.network import listeners
 from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.observe.status.problem_list import list_problems
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 WEB = manual_file("haproxy")
 UNBOUND = """server:

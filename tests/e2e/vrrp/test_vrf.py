@@ -10,7 +10,10 @@ from support.vrrp.two_hosts import DEVICE
 
 from lvskeeper.errors import OperatorError
 
-pytestmark = pytest.mark.ipvs  # for the kernel of the laboratory's VM, which has VRFs
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.ipvs,
+]  # for the kernel of the laboratory's VM, which has VRFs
 
 VRF = "blue"
 

@@ -14,7 +14,7 @@ from lvskeeper.kernel.bpf.device_programs import attached_devices
 from lvskeeper.kernel.bpf.objects import TOA
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 
 def test_the_program_for_sent_packets_never_gets_received_ones():

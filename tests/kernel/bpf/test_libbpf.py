@@ -7,7 +7,7 @@ from support.paths import ROOT
 from lvskeeper.kernel.bpf.libbpf import Programs
 
 # Older kernels refuse programs that newer ones accept; the tests with ipvs run on the oldest.
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 NAMES = sorted(path.name.removesuffix(".bpf.c") for path in ROOT.glob("lvskeeper/bpf/*.bpf.c"))
 
 

@@ -20,7 +20,7 @@ from lvskeeper.kernel.bpf import loader
 from lvskeeper.kernel.bpf.loader import OWN_SOCKET, query_loader
 from lvskeeper.kernel.bpf.objects import OBJECTS, PROXY_PROTOCOL, TOA
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 USE = """
 import sys

@@ -13,7 +13,7 @@ from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import Laboratory, Plan
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAM]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAM]
 
 CLIENT, SERVICE = "192.0.2.10", "198.51.100.1"
 SERVER = "10.0.0.254"

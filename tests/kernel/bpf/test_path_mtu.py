@@ -21,7 +21,7 @@ from lvskeeper.kernel.bpf.objects import TOA
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 MTU = 1400
 PORT = 8080

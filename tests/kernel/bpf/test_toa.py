@@ -45,7 +45,7 @@ from lvskeeper.kernel.bpf.objects import TOA
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.kernel.bpf.toa_server import disable, enable
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 STRANGERS = {VIP4: "192.0.2.99", VIP4_OTHER: "192.0.2.98", VIP6: "2001:db8:c::99"}
 """A client without a kernel, by the VIP that it uses."""

@@ -24,7 +24,7 @@ from support.waiting import LIMIT
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.toa_server import disable, enable, status
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS]
+pytestmark = [pytest.mark.integration, pytest.mark.root, NEEDS_PROGRAMS]
 
 LIP4, OTHER4, LIP6 = "10.0.0.99", "10.0.0.98", "fd00::99"
 OTHER_PORT = 8443

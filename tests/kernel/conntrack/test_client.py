@@ -23,7 +23,7 @@ from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.units import NO_ADDRESS, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 FIRST_PORT, PORTS = 40000, 4
 SOURCES = f"""

@@ -10,6 +10,8 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack import conntrackd
 from lvskeeper.kernel.conntrack.conntrackd import Conntrackd
 
+pytestmark = pytest.mark.integration
+
 
 @pytest.mark.asyncio
 async def test_a_walk_through_a_table_may_take_longer_than_any_other_answer(

@@ -13,7 +13,7 @@ from lvskeeper.core.firewall.packets import ServicePath
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP = parse_address("198.51.100.1")
 WEB = ServiceKey(Family.INET, Protocol.TCP, VIP, 80)

@@ -12,7 +12,7 @@ from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.programs import find_program
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 WEB = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 80)
 DIRECT = ServicePath(WEB, Forward.DR, "back")

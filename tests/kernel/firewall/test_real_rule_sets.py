@@ -19,6 +19,7 @@ from lvskeeper.lab.netns import Namespace, inside
 from lvskeeper.lab.topology import Laboratory, Plan
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(
         not RULES.is_dir(), reason="needs the files in ../shared/cases/firewalls/rules"

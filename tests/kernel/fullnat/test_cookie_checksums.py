@@ -32,7 +32,7 @@ from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 COUNT: Final = 50
 SOL_PACKET, PACKET_VNET_HDR = 263, 15

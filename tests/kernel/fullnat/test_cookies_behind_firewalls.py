@@ -24,7 +24,7 @@ from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 KEY = ServiceKey(Family.INET, Protocol.TCP, parse_address(VIP4), VPORT)
 COOKIES = render(

@@ -64,7 +64,7 @@ from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SMTP, RSMTP = 25, 2525
 UNSERVED: Final = 81

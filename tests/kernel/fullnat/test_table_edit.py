@@ -11,7 +11,7 @@ from lvskeeper.core.fullnat.table_content import differences
 from lvskeeper.core.fullnat.table_edit import read_translation, ruleset_of
 from lvskeeper.kernel.nft.client import Nft
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 def test_nft_lists_it_in_the_same_way():

@@ -55,7 +55,7 @@ from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 CLIENT6: Final = "2001:db8:c::10"
 OWN: Final = {4: "192.0.2.1", 6: "2001:db8:c::1"}

@@ -50,7 +50,7 @@ from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 POOLS = (
     Pool.of("web", map(parse_address, (*LIPS4, *LIPS6))),

@@ -42,7 +42,12 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.units import NO_ADDRESS, parse_address
 
-pytestmark = [pytest.mark.ipvs, pytest.mark.root, pytest.mark.usefixtures("_ipvs_modules")]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.ipvs,
+    pytest.mark.root,
+    pytest.mark.usefixtures("_ipvs_modules"),
+]
 
 CLONE_NEWNET = 0x40000000
 WEB = KEYS[0]

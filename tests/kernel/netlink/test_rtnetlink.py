@@ -41,7 +41,7 @@ from lvskeeper.lab.netns import Namespace, set_sysctls
 from lvskeeper.netlink import messages
 from lvskeeper.units import Address, format_address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP4, VIP6 = parse_address("192.0.2.100"), parse_address("2001:db8::100")
 NET4, NET6 = parse_address("198.51.100.0"), parse_address("2001:db8:1::")

@@ -36,7 +36,7 @@ from lvskeeper.kernel.netlink.rtnetlink_monitor import (
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP4, VIP6 = parse_address("192.0.2.100"), parse_address("2001:db8::100")
 NET4, NET6 = parse_address("198.51.100.0"), parse_address("2001:db8:1::")

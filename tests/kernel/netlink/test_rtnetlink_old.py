@@ -19,7 +19,7 @@ from lvskeeper.kernel.netlink.rtnetlink_changes import (
 )
 from lvskeeper.units import Address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP, VIP6, THERE = map(parse_address, ("192.0.2.100", "2001:db8::100", "198.51.100.0"))
 RULE = Rule(4, 100, table=200)

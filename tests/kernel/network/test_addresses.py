@@ -24,7 +24,7 @@ from lvskeeper.kernel.network.interfaces import find_interface
 from lvskeeper.kernel.network.neighbour_claims import Claim, ClaimReceiver
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.asyncio]
 
 V4 = (parse_address("10.0.0.10"), "back0")
 V6 = (parse_address("fd00::10"), "back0")

@@ -11,7 +11,7 @@ from support.waiting import LIMIT
 from lvskeeper.core.bfd.packet import SINGLE_HOP_PORT, Packet, State, encode
 from lvskeeper.kernel.network.bfd_socket import KNOWN, Receiver
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 def test_ever_new_packets_all_arrive_and_take_bounded_memory():

@@ -11,7 +11,7 @@ from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 from lvskeeper.kernel.network.ip_signs import Pinger
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.mark.parametrize("neighbour", ["127.0.0.1", "::1"])

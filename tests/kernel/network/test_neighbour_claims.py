@@ -13,7 +13,7 @@ from lvskeeper.kernel.network.neighbour_claims import MAX_NETWORKS, Claim, Claim
 from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer
 from lvskeeper.units import Address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIPS = {4: parse_address("192.0.2.100"), 6: parse_address("2001:db8::100")}
 OTHERS = {4: parse_address("192.0.2.101"), 6: parse_address("2001:db8::101")}

@@ -18,7 +18,7 @@ from lvskeeper.kernel.network.neighbours import NeighbourAnnouncer, Unsent
 from lvskeeper.lab.netns import Namespace, set_sysctls
 from lvskeeper.units import Address, format_address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP4, VIP6 = parse_address("192.0.2.100"), parse_address("2001:db8::100")
 OLD_MAC = "02:00:00:00:00:99"

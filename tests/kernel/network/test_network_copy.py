@@ -8,7 +8,7 @@ from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute
 from lvskeeper.kernel.network.network_copy import refused_in_copy
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP = HeldAddress(parse_address("192.0.2.100"), 24, "one")
 

@@ -11,7 +11,7 @@ from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.lab.topology import BACK, FRONT, Laboratory, Plan
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 ASTRAY, ROUTED, OWN, OTHER = "203.0.113.1", "203.0.113.2", "203.0.113.254", "203.0.113.253"
 

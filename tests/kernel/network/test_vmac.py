@@ -25,7 +25,7 @@ from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 MAC, OTHER_MAC = bytes.fromhex("00005e000133"), bytes.fromhex("00005e000134")
 VMAC, OTHER = AddMacvlan("vrrp.51", DEVICE, MAC), AddMacvlan("vrrp.52", DEVICE, OTHER_MAC)

@@ -42,7 +42,7 @@ from lvskeeper.kernel.network.vrrp_socket import Receiver, Sender, SignedSender
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP4, VIP6 = parse_address("192.0.2.100"), parse_address("2001:db8::100")
 GROUP4_OTHER = parse_address("224.0.0.180")

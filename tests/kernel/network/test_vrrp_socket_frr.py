@@ -14,6 +14,7 @@ from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.units import parse_address
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(not HAS_FRR, reason="needs FRR with vrrpd"),
 ]

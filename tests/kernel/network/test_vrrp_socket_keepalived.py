@@ -33,6 +33,7 @@ from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import Address, format_address, parse_address
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
 ]

@@ -18,7 +18,7 @@ from lvskeeper.core.access.spec import Networks
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.mark.parametrize(("vip", "client"), [(VIP4, CLIENT4), (VIP6, "2001:db8:c::10")])

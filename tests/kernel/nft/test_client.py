@@ -33,7 +33,7 @@ from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.kernel.system import programs
 from lvskeeper.units import Address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 POOLS = (
     Pool.of("web", map(parse_address, ("10.0.0.10", "10.0.0.11", "fd00::10", "fd00::11"))),

@@ -14,7 +14,7 @@ from lvskeeper.daemon.director.redispatch.waiting_clients import WaitingClients
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 ENDS = frozenset(DestKey(parse_address(at), 80) for at in ("192.0.2.1", "2001:db8::1"))
 

@@ -19,7 +19,7 @@ from lvskeeper.kernel.nft import client as nft_module
 from lvskeeper.kernel.nft.client import SMALL_TEXT, Nft
 from lvskeeper.kernel.nft.libnftables import Context
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 REMOVAL = "add table inet lvskeeper\ndelete table inet lvskeeper\n"
 TABLE = (

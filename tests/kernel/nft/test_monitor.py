@@ -17,7 +17,7 @@ from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.monitor import Commit, NftMonitor
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER
 
-pytestmark = [pytest.mark.root, pytest.mark.first_namespaces]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.first_namespaces]
 
 MANY = 100_000
 """Elements of somebody else's blocklist."""

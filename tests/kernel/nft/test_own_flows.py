@@ -14,7 +14,7 @@ from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SESSIONS = "".join(
     f"bfd_instance b{number} {{\nneighbor_ip 2001:db8::1:{number}\n}}\n" for number in range(100)

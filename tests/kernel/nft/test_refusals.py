@@ -24,7 +24,7 @@ from lvskeeper.kernel.nft.refusals import RefusalWatch
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 CLOSED = STAND_IN.replace(":8080", ":81")
 

@@ -12,7 +12,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft import reject_filter as reject_filter_module
 from lvskeeper.kernel.nft.reject_filter import TABLE, RejectFilter
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 LOCAL = pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
 

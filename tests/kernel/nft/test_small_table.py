@@ -8,7 +8,7 @@ from support.networks.fullnat_net import empty_namespace, run
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.nft.small_table import SmallTable
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 TEXT = "table inet small {\nchain rules {\n}\n}\n"
 

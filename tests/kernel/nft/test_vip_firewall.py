@@ -25,7 +25,7 @@ from lvskeeper.kernel.nft.vip_firewall import FAMILY, TABLE, VipFirewall, table_
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import format_address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 VIP4 = HeldAddress(parse_address("192.0.2.100"), 32, DEVICE)
 VIP6 = HeldAddress(parse_address("2001:db8::100"), 128, DEVICE)

@@ -23,7 +23,12 @@ from lvskeeper.kernel.nft.watch import UNKNOWN, RulesetWatch
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import RulesetRepaired
 
-pytestmark = [pytest.mark.root, pytest.mark.steady_clock, pytest.mark.first_namespaces]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.steady_clock,
+    pytest.mark.first_namespaces,
+]
 
 WAIT_TIMEOUT: Final = 20.0
 """Seconds without news after which these tests fail: no fallback comes to their aid before."""

@@ -14,6 +14,7 @@ from support.paths import ROOT
 from lvskeeper.kernel.system.config_files import LocalFiles
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize(
     ("mode", "group", "exposed"),
@@ -47,6 +48,7 @@ for pattern in sys.argv[1:]:
 """Prints for each pattern the files that it matches, or why these are not known."""
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_folder_that_cannot_be_read_is_an_error() -> None:
     with tempfile.TemporaryDirectory() as name:

@@ -13,7 +13,7 @@ from lvskeeper.kernel.system.namespace import join_process
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 DIRECTOR = """
 import asyncio, json, os, socket, sys

@@ -10,6 +10,7 @@ from support.waiting import LIMIT
 from lvskeeper.kernel.system import older_kernels
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(
         not old_kernel.SUPPORTED, reason="the filter knows the system calls of x86_64 only"

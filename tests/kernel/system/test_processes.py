@@ -42,6 +42,7 @@ def collect(
     return found
 
 
+@pytest.mark.integration
 @root
 def test_a_program_forks_runs_and_ends() -> None:
     with ProcessEvents() as events:
@@ -52,6 +53,7 @@ def test_a_program_forks_runs_and_ends() -> None:
     assert mine == [Forked(os.getpid(), child.pid), Renamed(child.pid), Exited(child.pid)]
 
 
+@pytest.mark.integration
 @root
 def test_a_new_name_is_reported_and_what_threads_do_is_not() -> None:
     code = (
@@ -71,6 +73,7 @@ def test_a_new_name_is_reported_and_what_threads_do_is_not() -> None:
     assert not [event for event in found if isinstance(event, Forked) and event.parent == child.pid]
 
 
+@pytest.mark.integration
 @root
 def test_more_than_the_socket_holds_is_reported_as_lost() -> None:
     with ProcessEvents() as events:
@@ -86,6 +89,7 @@ def test_more_than_the_socket_holds_is_reported_as_lost() -> None:
         assert collect(events, lambda found: Forked(os.getpid(), child.pid) in found)
 
 
+@pytest.mark.integration
 @root
 def test_no_more_is_read_than_asked_for() -> None:
     with ProcessEvents() as events:
@@ -94,6 +98,7 @@ def test_no_more_is_read_than_asked_for() -> None:
         assert len(events.read(2)) == 2
 
 
+@pytest.mark.integration
 @root
 @pytest.mark.parametrize(
     ("namespace", "reason"),

@@ -102,6 +102,7 @@ def private(tmp_path):
     return folder
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize("kind", ["link", "hard link", "link to no file", "link as the folder"])
 @pytest.mark.parametrize("name", PLACES)
@@ -118,6 +119,7 @@ def test_a_place_leaves_the_files_of_root_alone(shared, private, name, kind):
     assert state_of(private) == before
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize("name", sorted(PLACES.keys() - {"control.sock", "control.new", "fifo"}))
 def test_without_a_link_each_place_writes_its_file(shared, name):
@@ -125,6 +127,7 @@ def test_without_a_link_each_place_writes_its_file(shared, name):
     assert (shared / name).exists()
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_recordings_do_not_follow_a_link_as_their_folder(laboratory, shared, private, tmp_path):
     file = tmp_path / "a.conf"
@@ -141,6 +144,7 @@ def test_recordings_do_not_follow_a_link_as_their_folder(laboratory, shared, pri
     assert state_of(private) == before
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_the_refusal_names_the_link(shared, private):
     path = link(shared / "report", private / "file")
@@ -148,6 +152,7 @@ def test_the_refusal_names_the_link(shared, private):
     assert f"{path} is a link of nobody, and root does not follow it" in done.err
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_links_of_root_and_of_the_kernel_are_followed(tmp_path, private):
     path = link(tmp_path / "folder", "private/../private", user=0) / "alias"
@@ -158,6 +163,7 @@ def test_links_of_root_and_of_the_kernel_are_followed(tmp_path, private):
     assert subprocess.check_output([sys.executable, "-c", code]) == b"out"
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_folder_that_becomes_a_link_meanwhile_leads_nowhere(shared, private):
     (shared / "folder").mkdir()

@@ -37,6 +37,7 @@ def test_the_kernel_keeps_a_timeout(option, seconds, kept):
         assert timeout_of(sock, option) == kept
 
 
+@pytest.mark.integration
 def test_a_netlink_socket_waits_until_its_deadline():
     with closing(KernelSocket(SPAN)) as sock:
         began = time.monotonic()

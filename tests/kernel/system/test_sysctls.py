@@ -81,6 +81,7 @@ def test_outcomes(
         assert again.ok == finding.ok
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_forwarding_is_set_in_this_namespace_only() -> None:
     wanted = [r for r in required_for_fullnat(BOTH) if r.name.endswith("forward")]
@@ -91,6 +92,7 @@ def test_forwarding_is_set_in_this_namespace_only() -> None:
         assert [f.state for f in ensure(wanted, set_allowed=True)] == [State.OK]
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_what_a_namespace_may_not_set_is_a_finding() -> None:
     limit = Requirement("net/netfilter/nf_conntrack_max", 2**31 - 1, "full", at_least=True)

@@ -17,7 +17,7 @@ from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import CLIENT4, VIPS4, Laboratory, Plan
 from lvskeeper.units import Address, parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 RULES = """
 table ip forwarding {

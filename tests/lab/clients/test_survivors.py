@@ -21,7 +21,7 @@ from lvskeeper.lab.pair import ECHO, WEB
 from lvskeeper.lab.servers import Server
 from lvskeeper.lab.topology import Laboratory, Plan, real_server
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SPEAKER, UPLOAD = 8082, 8086
 CUT = "table inet cut { chain every { type filter hook input priority 0; policy drop; }; }"

@@ -9,7 +9,7 @@ from lvskeeper.lab.clients.traffic import Answer, Traffic, count
 from lvskeeper.lab.servers import Server, nginx_server, start_servers
 from lvskeeper.lab.topology import Laboratory, real_server
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 GET = """
 import sys, urllib.request

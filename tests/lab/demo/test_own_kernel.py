@@ -8,6 +8,7 @@ from support.kernel import users_machine
 from lvskeeper.lab.vm.kernels import inside_vm
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.ipvs,
     pytest.mark.first_namespaces,

@@ -220,6 +220,7 @@ def test_the_place_is_named() -> None:
         assert "kernel" in done.stdout or "VM" in done.stdout
 
 
+@pytest.mark.integration
 @pytest.mark.ipvs
 def test_where_the_marker_ipvs_runs_there_is_ipvs() -> None:
     assert kernels.has_ipvs_family()

@@ -29,6 +29,7 @@ def read_all(number: int) -> bytes:
     return found
 
 
+@pytest.mark.integration
 def test_a_pipe_without_a_reader_never_blocks() -> None:
     reader, writer = os.pipe()
     stream = RoleStream(writer, limit=10_000)
@@ -55,6 +56,7 @@ def test_a_pipe_without_a_reader_never_blocks() -> None:
     os.close(writer)
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_what_waits_is_written_when_the_reader_comes_back() -> None:
     reader, writer = os.pipe()

@@ -60,6 +60,7 @@ def count_waiting(reader: socket.socket) -> int:
     return count
 
 
+@pytest.mark.integration
 def test_a_syslog_that_does_not_read_never_blocks_and_learns_of_its_losses(
     tmp_path: Path,
 ) -> None:
@@ -152,6 +153,7 @@ def current_umask() -> int:
     return mask
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(shutil.which("logrotate") is None, reason="logrotate is not here")
 def test_logrotate_needs_no_signal(tmp_path: Path) -> None:
     file, state = tmp_path / "lvskeeper.log", tmp_path / "state"
@@ -171,6 +173,7 @@ def test_logrotate_needs_no_signal(tmp_path: Path) -> None:
     assert "first" not in file.read_text()
 
 
+@pytest.mark.integration
 def test_an_unwritable_file_stops_nothing() -> None:
     with logging_to(Path("/dev/full")) as log:
         began = unqueued_time()

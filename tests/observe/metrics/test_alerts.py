@@ -17,9 +17,12 @@ from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
 from lvskeeper.observe.problem_kinds import Cost, ProblemKind
 
-pytestmark = pytest.mark.skipif(
-    shutil.which("promtool") is None, reason="no promtool here: apt-get install prometheus"
-)
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(
+        shutil.which("promtool") is None, reason="no promtool here: apt-get install prometheus"
+    ),
+]
 
 
 def instance(

@@ -53,6 +53,7 @@ async def incident() -> Incident:
     return it
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_values_of_an_incident() -> None:
     it = await incident()
@@ -80,6 +81,7 @@ async def test_values_of_an_incident() -> None:
     ) == 3  # fmt: skip
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_a_role_that_does_not_answer_is_0_and_its_states_are_absent() -> None:
     it = await incident()
@@ -91,6 +93,7 @@ async def test_a_role_that_does_not_answer_is_0_and_its_states_are_absent() -> N
     assert not [name for name, _ in seen if name.startswith("lvskeeper_vrrp_")]
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_names_of_other_exporters_come_when_they_are_asked_for() -> None:
     it = await incident()
@@ -148,6 +151,7 @@ def test_alerts_name_only_labels_that_their_metrics_have() -> None:
         assert used <= labels, alert.name
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_the_exporter_names_each_address_with_its_own_interface() -> None:
     excluded = "virtual_ipaddress_excluded {\n198.51.100.7/24 dev eth1\n}\n  track_script"
@@ -163,6 +167,7 @@ async def test_the_exporter_names_each_address_with_its_own_interface() -> None:
     ]
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_a_label_stays_text():
     seen, name = await (await incident()).snapshot(), 'a"} 1\n\\n{0}'

@@ -28,6 +28,7 @@ async def snapshot_of(site):
     return await site.look(None)
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_it_says_when_the_traffic_fell():
     site = BusySite(2)
@@ -36,6 +37,7 @@ async def test_it_says_when_the_traffic_fell():
     assert re.findall(r"traffic fell at (\S+) from \S+ MB/s", words(seen, site.history)) == [clock]
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_a_backup_names_the_master():
     incident = Incident()
@@ -43,6 +45,7 @@ async def test_a_backup_names_the_master():
     assert "192.0.2.3MASTER of one: serves 192.0.2.100" in words(await incident.snapshot())
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_a_silent_role_is_not_called_well():
     seen = replace(await Incident().snapshot(), director=None, router=None)
@@ -51,6 +54,7 @@ async def test_a_silent_role_is_not_called_well():
     assert "role unknown" in text
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_it_shows_what_an_operator_ordered():
     seen = await snapshot_of(BusySite(1))
@@ -65,6 +69,7 @@ async def test_it_shows_what_an_operator_ordered():
     assert "Not all clients are served; MASTER; 0 of 1 service up" in text
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_no_name_becomes_markup():
     seen = await snapshot_of(BusySite(1, "<img src=x>"))
@@ -123,6 +128,7 @@ def test_the_peak_of_a_graph_is_not_below_its_present_value() -> None:
     assert "peak 7" in graph("open", [float("nan")] * 3, 7.0, "", ()).itertext()
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_floods_and_denials_are_shown_and_counters_open_when_clients_are_hurt():
     seen = await snapshot_of(BusySite(1))

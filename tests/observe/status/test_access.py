@@ -10,6 +10,8 @@ from lvskeeper.observe.status.explain import explain_virtual
 from lvskeeper.observe.status.text import render_status
 from lvskeeper.observe.views.access import AccessView, DenialView, RefusedView
 
+pytestmark = pytest.mark.integration
+
 NAME = "tcp 192.0.2.1:80"
 SITE = "virtual_server 192.0.2.1 80 {\nprotocol TCP\nreal_server 198.51.100.1 80 {\n}\n}\n"
 REFUSED = RefusedView(

@@ -14,7 +14,7 @@ from lvskeeper.observe.status.text import render_status, server_section
 from lvskeeper.observe.views.director import CookiesView, TrafficView
 from lvskeeper.observe.views.snapshot import Snapshot
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 SITE = """\
 virtual_server 192.0.2.1 PORT {

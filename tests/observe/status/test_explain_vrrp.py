@@ -20,6 +20,7 @@ def test_each_fault_has_a_cure():
     assert set(CURES) == set(FaultKind)
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.parametrize(
     ("fields", "words"),
@@ -45,6 +46,7 @@ async def test_it_names_the_cause(fields, words):
     assert ("ipvlan" in text) is ("faults" in fields)
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 @pytest.mark.parametrize(("devices", "problems"), [("dummyvip0", 0), ("dummyvip0, eth0", 1)])
 async def test_a_backup_may_have_its_address_on_a_dummy_device(devices, problems):

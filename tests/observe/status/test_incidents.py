@@ -29,7 +29,7 @@ from lvskeeper.units import parse_address
 EXPECTED = GOLDEN / "observe"
 FIRST, SECOND = "198.51.100.1:8080", "198.51.100.2:8080"
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 
 def all_well(it: Incident) -> None:

@@ -32,6 +32,8 @@ import gc, time, pytest
 from pathlib import Path
 from support.harness.stalls import Stalls
 
+pytestmark = pytest.mark.integration
+
 def stall():
     for stalls in gc.unfreeze() or gc.get_objects():
         if type(stalls) is Stalls:
@@ -73,6 +75,7 @@ def test_each_kind_of_failure_is_reported(tmp_path: Path) -> None:
     assert said.endswith("status 1")
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_files_share_no_process_no_network_and_no_run_folder(tmp_path: Path) -> None:
     said = run(tmp_path, test_one=APART, test_two=APART)
@@ -80,6 +83,7 @@ def test_files_share_no_process_no_network_and_no_run_folder(tmp_path: Path) -> 
     assert said.endswith("status 0")
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_failure_during_a_stall_is_repeated_once_and_shown(tmp_path: Path) -> None:
     said = run(tmp_path, "--repeat-after-stall", test_stalled=STALLED)
@@ -89,6 +93,7 @@ def test_a_failure_during_a_stall_is_repeated_once_and_shown(tmp_path: Path) -> 
     assert "2 failed, 1 passed" in said
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_without_the_option_nothing_is_repeated(tmp_path: Path) -> None:
     said = run(tmp_path, test_stalled=STALLED)

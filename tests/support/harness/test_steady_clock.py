@@ -18,6 +18,7 @@ SPAN = 0.3
 """Seconds of each wait in these tests."""
 
 
+@pytest.mark.integration
 async def test_a_wait_is_skipped_also_for_modules_that_import_the_clock_by_name(monkeypatch):
     monkeypatch.setattr("support.harness.steady_clock.LEAP", LIMIT)
     began, real_began = engine.monotonic(), real_time()
@@ -26,6 +27,7 @@ async def test_a_wait_is_skipped_also_for_modules_that_import_the_clock_by_name(
     assert real_time() - real_began < LIMIT
 
 
+@pytest.mark.integration
 @pytest.mark.steady_clock(skip=False)
 async def test_a_wait_can_take_its_real_time():
     began = real_time()
@@ -33,6 +35,7 @@ async def test_a_wait_can_take_its_real_time():
     assert real_time() - began > 0.9 * SPAN
 
 
+@pytest.mark.integration
 async def test_a_stall_does_not_move_it_but_shows_as_a_delay_of_the_loop():
     began = time.monotonic()
     async with loop_delays() as delays:

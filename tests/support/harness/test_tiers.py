@@ -1,12 +1,13 @@
-"""Which tests belong to `make test`."""
+"""A test that does not belong to `make test` must say so."""
 
+import re
 import subprocess
 import sys
 
 import pytest
 from support.paths import ROOT
 
-SAMPLE = """
+STEADY = """
 import asyncio, time, pytest
 from hypothesis import given, strategies
 
@@ -19,7 +20,8 @@ async def test_steady_on_the_steady_clock(): await asyncio.sleep(1)
 @pytest.mark.ipvs
 @pytest.mark.claim("README.md")
 def test_steady_claim(): time.sleep(1)
-
+"""
+UNSTEADY = """
 @pytest.mark.root
 @pytest.mark.steady_clock
 def test_root(): pass
@@ -35,8 +37,6 @@ def test_other_timers(): pass
 def test_measures_in_a_helper(): helper()
 @given(strategies.none())
 def test_sleeps_in_a_property(_): time.sleep(1)
-@pytest.mark.integration
-def test_by_hand(): pass
 """
 
 
@@ -45,22 +45,37 @@ def collect(folder, text):
     command = [
         sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-p", "support.harness.tiers",
         "--collect-only", "-q", "-c", ROOT / "pyproject.toml", "-o", f"pythonpath={ROOT / 'tests'}",
-        "--rootdir", folder, "-m", "not integration", folder,
+        "--rootdir", folder, "-m", "not integration and not ipvs or claim", folder,
     ]  # fmt: skip
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
-def test_a_claim_cannot_leave_make_test(tmp_path):
-    done = collect(
-        tmp_path, SAMPLE.replace("def test_root", '@pytest.mark.claim("a")\ndef test_root')
-    )
+@pytest.mark.parametrize("marker", ["root", "integration"])
+def test_a_claim_cannot_leave_make_test(tmp_path, marker):
+    claim = f'@pytest.mark.claim("a")\n@pytest.mark.{marker}\ndef test_claim(): pass'
+    done = collect(tmp_path, STEADY + claim)
     assert done.returncode == pytest.ExitCode.USAGE_ERROR
-    assert "test_root shows a claim" in done.stderr
+    assert "test_claim shows a claim, so it must run with `make test`" in done.stderr
 
 
-def test_only_tests_that_depend_on_the_code_alone_lack_the_marker(tmp_path):
-    printed = collect(tmp_path, SAMPLE).stdout
-    assert [line.partition("::test_")[2] for line in printed.splitlines() if "::" in line] == [
+def test_each_missing_marker_fails_the_run_with_its_reason(tmp_path):
+    done = collect(tmp_path, STEADY + UNSTEADY)
+    assert done.returncode == pytest.ExitCode.USAGE_ERROR
+    assert re.findall(r"::test_(.*): add @pytest.mark.integration", done.stderr) == [
+        "ipvs needs ip_vs and shows no claim",
+        "loop runs an event loop without the marker `steady_clock`",
+        "measures_in_a_helper measures time with `process_time`",
+        "other_timers waits for real timers in spite of `steady_clock`",
+        "program has `skipif`, and so depends on the machine",
+        "root needs root, and so the machine's kernel",
+        "sleeps_in_a_property uses `sleep` without the marker `steady_clock`",
+    ]
+
+
+def test_only_a_marker_takes_a_test_out_of_make_test(tmp_path):
+    marked = re.sub(r"(?m)^(async )?def ", r"@pytest.mark.integration\n\g<0>", UNSTEADY)
+    done = collect(tmp_path, STEADY + marked)
+    assert re.findall(r"::test_(.*)", done.stdout) == [
         "steady_pure", "steady_on_the_steady_clock", "steady_claim",
     ]  # fmt: skip
-    assert "3/11 tests collected" in printed
+    assert "3/10 tests collected" in done.stdout

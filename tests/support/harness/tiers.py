@@ -1,6 +1,6 @@
-"""A pytest plugin that marks each test `integration` whose result can depend on more than the code.
+"""A pytest plugin that checks the marker with which a test names its target.
 
-`make test` runs the rest, except `long` tests. A test can also have the marker by hand.
+A test without one runs with `make test`, whose result must depend only on the code.
 """
 
 import inspect
@@ -11,6 +11,8 @@ from typing import Final
 
 import pytest
 
+TARGETS: Final = frozenset({"integration", "long", "package"})
+"""Each of these markers takes a test out of `make test`."""
 WAITING: Final = frozenset({"asyncio", "monotonic", "sleep", "wait_until"})
 """A test with one of these names depends on the load, unless it has the steady clock."""
 MEASURING: Final = frozenset({
@@ -42,23 +44,55 @@ def _names(test: FunctionType) -> set[str]:
     return names
 
 
-def is_steady(item: pytest.Function) -> bool:
-    """Return whether the machine's load, kernel and programs cannot change the result."""
+def why_unsteady(item: pytest.Function) -> str:
+    """Return how the machine's load, kernel or programs can change the result, or nothing."""
     markers = {marker.name for marker in item.iter_markers()}
     if "ipvs" in markers:
-        return "claim" in markers  # the others are steady in the VM too, but take too long
+        # All are steady in the VM, but `make test` has time only for the claims
+        return "" if "claim" in markers else "needs ip_vs and shows no claim"
+    if "root" in markers:
+        return "needs root, and so the machine's kernel"
+    if "skipif" in markers:
+        return "has `skipif`, and so depends on the machine"
     names = _names(item.function)
-    if markers & {"root", "skipif"} or names & MEASURING:
-        return False
+    if measuring := names & MEASURING:
+        return f"measures time with `{min(measuring)}`"
+    return _why_it_waits(item, names)
+
+
+def _why_it_waits(item: pytest.Function, names: set[str]) -> str:
     if (clock := item.get_closest_marker("steady_clock")) is not None:
-        # With skip=False, it also waits for timers of the kernel or of other processes
-        return clock.kwargs.get("skip", True) and not clock.kwargs.get("off")
-    return "asyncio" not in markers and not names & WAITING
+        skips_waits = clock.kwargs.get("skip", True) and not clock.kwargs.get("off")
+        return "" if skips_waits else "waits for real timers in spite of `steady_clock`"
+    if item.get_closest_marker("asyncio") is not None:
+        return "runs an event loop without the marker `steady_clock`"
+    if waiting := names & WAITING:
+        return f"uses `{min(waiting)}` without the marker `steady_clock`"
+    return ""
 
 
-def pytest_itemcollected(item: pytest.Function) -> None:
-    if not is_steady(item):
-        item.add_marker(pytest.mark.integration)
+def mistake_of(item: pytest.Function) -> str:
+    """Return what is wrong with the target of a test, or nothing."""
     markers = {marker.name for marker in item.iter_markers()}
-    if "claim" in markers and markers & {"integration", "long"}:
-        raise pytest.UsageError(f"{item.nodeid} shows a claim, so it must run with `make test`")
+    if targets := markers & TARGETS:
+        if "claim" in markers:
+            return f"shows a claim, so it must run with `make test`: remove `{min(targets)}`"
+        return ""
+    if not (reason := why_unsteady(item)):
+        return ""
+    if "claim" in markers:
+        return f"shows a claim, so it must run with `make test`, but it {reason}"
+    return f"{reason}: add @pytest.mark.integration"
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    # Before `-m` chooses: no target would choose a test that needs ip_vs and lacks its marker
+    mistakes = {
+        f"{item.nodeid.partition('[')[0]} {mistake}"
+        for item in items
+        if (mistake := mistake_of(item))
+    }
+    if mistakes:
+        title = "these tests are in the wrong target (tests/README.md, Which target runs a test):"
+        raise pytest.UsageError("\n".join([title, *sorted(mistakes)]))

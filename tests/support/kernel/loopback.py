@@ -16,4 +16,6 @@ def _has_ipv6() -> bool:
 
 HAS_IPV6: Final = _has_ipv6()
 NEEDS_IPV6: Final = pytest.mark.skipif(not HAS_IPV6, reason="this kernel has IPv6 switched off")
-LOOPBACKS: Final = ("127.0.0.1", pytest.param("::1", marks=NEEDS_IPV6))
+IPV6_MARKS: Final = (pytest.mark.integration, NEEDS_IPV6)
+"""For one case of a test whose other cases run with `make test`."""
+LOOPBACKS: Final = ("127.0.0.1", pytest.param("::1", marks=IPV6_MARKS))

@@ -8,6 +8,7 @@ from versus_keepalived.checks.services import Maker
 from versus_keepalived.checks.twins import twins
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
     pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler"),

@@ -46,6 +46,7 @@ def test_keepalived(case):
     run(PROGRAM, case)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("case", SHARED | OWN)
 def test_lvskeeper(launcher, case):
     run(launcher, case)

@@ -42,6 +42,7 @@ def test_refuses(line, message):
         parse(line.split())
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(not shutil.which("keepalived"), reason="keepalived is not installed")
 def test_has_each_option_of_keepalived():
     def options(text):

@@ -12,6 +12,7 @@ from lvskeeper.config.load import load
 from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
     pytest.mark.skipif(shutil.which("cc") is None, reason="needs a C compiler"),

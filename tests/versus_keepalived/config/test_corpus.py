@@ -29,6 +29,7 @@ def read(path: Path) -> Loaded:
     return load(str(path), LocalFiles(), around, allow_empty=True, compat=True)
 
 
+@pytest.mark.integration
 def test_what_keepalived_takes_is_taken_but_for_reasons_that_are_written_down() -> None:
     with VERDICTS.open() as file:
         rows = list(csv.DictReader(file, delimiter="\t"))

@@ -20,7 +20,10 @@ from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 from versus_keepalived.config.config_verdicts import CONFIG_ID, FIRST, Verdict, taken, theirs, write
 from versus_keepalived.config.language_differences import DIFFERENCES, Difference, page
 
-pytestmark = pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
+]
 
 FILES = 25
 """Files of a test: each costs keepalived some 30 ms."""

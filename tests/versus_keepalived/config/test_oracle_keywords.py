@@ -20,7 +20,10 @@ from lvskeeper.config.keywords.keyword import Keyword, Status
 from lvskeeper.config.keywords.table import BLOCKS
 from versus_keepalived.config.value_differences import COMPLAINTS, LENIENT
 
-pytestmark = pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived")
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
+]
 
 EVERY: Final = 1 if os.environ.get("LVSKEEPER_ORACLE") == "all" else 61
 """Each so many-th case is tried: one costs keepalived some 30 ms."""

@@ -16,6 +16,7 @@ from lvskeeper.units import format_address
 from versus_keepalived.config.config_verdicts import CONFIG_ID
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(shutil.which("keepalived") is None, reason="needs keepalived"),
 ]

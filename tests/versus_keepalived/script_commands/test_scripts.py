@@ -27,6 +27,7 @@ FIRST_SEED = int(os.environ.get("LVSKEEPER_SEED", "0"))
 STATUS = ("Umask", "Uid", "Gid", "SigBlk", "SigIgn", "CapEff", "CapAmb", "NoNewPrivs")
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.cold,
     pytest.mark.skipif(KEEPALIVED is None, reason="keepalived is not installed"),

@@ -9,6 +9,7 @@ from versus_keepalived.script_timing.judge import judge
 from versus_keepalived.script_timing.stories import make_story
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(not keepalived_version(), reason="keepalived is not installed"),
     pytest.mark.skipif(keepalived_version() > (2, 2, 7), reason="needs keepalived 2.2.7"),

@@ -10,7 +10,7 @@ from support.waiting import wait_until
 
 from lvskeeper.lab.netns import inside
 
-pytestmark = [pytest.mark.root, needs_snmpd]
+pytestmark = [pytest.mark.integration, pytest.mark.root, needs_snmpd]
 
 VRRP = """
 global_defs {

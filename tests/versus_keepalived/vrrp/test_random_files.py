@@ -14,7 +14,7 @@ import pytest
 from versus_keepalived.vrrp.files import Case, make_case
 from versus_keepalived.vrrp.networks import Routers, compare
 
-pytestmark = [pytest.mark.root, pytest.mark.timeout(0)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.timeout(0)]
 
 SEEDS = (341, 374, 376, 381)
 """Groups that track an interface or a file, with and without a weight."""

@@ -9,7 +9,7 @@ from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
 from lvskeeper.core.vrrp.wire.packet import GROUP4, GROUP6, ChecksumKind, encode, encode_signed
 from lvskeeper.units import Address, parse_address
 
-pytestmark = pytest.mark.skipif(not HAS_TSHARK, reason="needs tshark")
+pytestmark = [pytest.mark.integration, pytest.mark.skipif(not HAS_TSHARK, reason="needs tshark")]
 
 SOURCE4, SOURCE6 = parse_address("192.0.2.1"), parse_address("fe80::1")
 VIPS4 = (parse_address("192.0.2.100"), parse_address("198.51.100.7"))

@@ -35,7 +35,12 @@ from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.views.director import IpvsProcessView
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock(skip=False),
+]
 
 A, B, C = "192.0.2.10", "192.0.2.11", "192.0.2.77"
 A6, SAME6, B6 = "2001:db8:a::1", "2001:db8:a::2", "2001:db8:b::1"

@@ -9,7 +9,7 @@ from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.daemon.director.addresses import handover
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 KEY = ServiceKey(
     Family.of(parse_address("192.0.2.1")), Protocol.TCP, parse_address("192.0.2.1"), 80

@@ -91,7 +91,7 @@ def _inside() -> Iterator[None]:
         yield
 
 
-pytestmark = [pytest.mark.root, pytest.mark.usefixtures("_inside")]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.usefixtures("_inside")]
 
 
 def test_untracked_connections_are_reported_once() -> None:

@@ -17,7 +17,7 @@ from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 LIP, SPARE = "10.0.0.30", "10.0.0.31"
 SOURCES = f"""

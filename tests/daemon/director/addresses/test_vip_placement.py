@@ -29,7 +29,12 @@ from lvskeeper.kernel.network.addresses import (
 from lvskeeper.observe.events.vips import VipBound
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock(skip=False),
+]
 
 VIP = "198.51.100.1"
 BOUND = "  alpha\n  vip_bind_dev back0"

@@ -256,6 +256,7 @@ def test_a_policy_is_reported_once_with_its_price_and_never_set(tmp_path: Path) 
     assert tree.apply(chosen) == []
 
 
+@pytest.mark.integration
 def test_a_look_costs_the_same_with_thousands_of_services(tmp_path: Path) -> None:
     tree = Tree(tmp_path)
     lips = (LocalAddressSpec(parse_address(f"10.0.0.{number}"), "back0") for number in range(64))
@@ -268,6 +269,7 @@ def test_a_look_costs_the_same_with_thousands_of_services(tmp_path: Path) -> Non
     assert time.thread_time() - started < 0.01
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize(
     ("value", "route", "strict"),

@@ -12,7 +12,7 @@ from support.networks.fullnat_net import empty_namespace
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.requests import GetSnapshot
 
-pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.steady_clock]
 
 
 @pytest.fixture

@@ -9,6 +9,8 @@ from lvskeeper.daemon.director.checks.bfd_check import BfdProber
 from lvskeeper.daemon.ipc.bfd import SessionChanged, SessionStatus
 from lvskeeper.units import parse_address
 
+pytestmark = pytest.mark.integration
+
 CHECK = CheckSpec(CheckKind.BFD, parse_address("192.0.2.9"), 80, session="gateway")
 
 

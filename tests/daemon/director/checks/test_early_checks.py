@@ -26,7 +26,7 @@ from support.traffic.flood import Kind, packets
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.redispatch.budget import STRICT_LIMIT
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 TEXT = (
     f"virtual_server {VIP4} 80 {{\nprotocol TCP\nlb_algo wlc\nlb_kind NAT\ndelay_loop 60\nretry 2\n"

@@ -489,6 +489,7 @@ async def test_probes_are_counted_once_and_kept_for_a_recording() -> None:
     assert "503" in probe.detail
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_a_udp_server_that_is_switched_off_stays_down_until_it_is_back() -> None:
     with empty_namespace():

@@ -88,6 +88,7 @@ def spared() -> Iterator[None]:
     OOM.write_text(before)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.ipvs  # the root of a container may not do it
 async def test_scripts_of_a_daemon_that_is_spared_where_memory_runs_out_are_not(
@@ -142,6 +143,7 @@ async def test_a_script_that_cannot_run_says_nothing_of_the_server(prober: Scrip
     assert (result.phase, "nobody-of-that-name" in result.detail) == (Phase.INTERNAL, True)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_with_script_security_root_runs_nothing_that_others_could_write(
     prober: ScriptProber, tmp_path: Path
@@ -161,6 +163,7 @@ async def test_with_script_security_root_runs_nothing_that_others_could_write(
     assert (await prober.probe(spec())).ok
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_it_runs_as_its_user(prober: ScriptProber) -> None:
     result = await prober.probe(sh("id -un; exit 1", user="nobody"))
@@ -262,6 +265,7 @@ async def test_a_host_that_is_not_there_in_time_says_nothing_of_the_server(
     await prober.close()
 
 
+@pytest.mark.integration
 async def test_many_scripts_do_not_hold_up_the_loop(prober: ScriptProber) -> None:
     assert (await prober.probe(sh("exit 0"))).ok
     probes = []

@@ -12,7 +12,7 @@ from lvskeeper.daemon.director.programs.attached_programs import ROUTES_INTERVAL
 from lvskeeper.kernel.bpf.objects import TOA
 from lvskeeper.kernel.bpf.program_set import ProgramSet
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.mark.parametrize(("slow", "looks"), [("load", 2), ("look", 1)])

@@ -23,6 +23,7 @@ from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.observe.views.director import IpvsProcessView
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.asyncio,
     NEEDS_PROGRAMS,

@@ -55,6 +55,7 @@ def test_the_tables_of_a_configuration(tmp_path: Path) -> None:
     )
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.usefixtures("namespace")
 @NEEDS_PROGRAMS
@@ -89,6 +90,7 @@ async def test_programs_come_and_go_with_the_keyword_and_outlive_the_director(
         assert "clsact" not in run("tc qdisc show dev lo")
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.usefixtures("namespace")
 @NEEDS_PROGRAMS
@@ -101,6 +103,7 @@ async def test_programs_that_another_program_removes_come_back(tmp_path: Path) -
         await here.until(filters)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.usefixtures("namespace")
 @pytest.mark.asyncio
@@ -117,6 +120,7 @@ async def test_fullnat_works_without_the_programs(
         assert here.component(ToaPrograms).counters() is None
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.usefixtures("namespace")
 @pytest.mark.asyncio

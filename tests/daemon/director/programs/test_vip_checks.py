@@ -14,7 +14,12 @@ from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Stop, Stopped
 from lvskeeper.kernel.bpf import libbpf
 
-pytestmark = [pytest.mark.root, NEEDS_PROGRAMS, pytest.mark.steady_clock(skip=False)]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    NEEDS_PROGRAMS,
+    pytest.mark.steady_clock(skip=False),
+]
 
 
 @pytest.fixture

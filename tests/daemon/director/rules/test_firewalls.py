@@ -14,7 +14,12 @@ from lvskeeper.daemon.director.rules import firewalls
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
 from lvskeeper.observe.events import fullnat as events
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock,
+]
 
 NOTICED = 10.0
 """Seconds. The promise to operators."""

@@ -21,7 +21,12 @@ from support.waiting import LIMIT
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock,
+]
 
 
 @pytest.mark.parametrize(

@@ -42,7 +42,7 @@ from lvskeeper.observe.events.fullnat import (
 )
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.steady_clock]
 
 WEB = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 80)
 TLS = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 443)

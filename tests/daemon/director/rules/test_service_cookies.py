@@ -40,7 +40,7 @@ from lvskeeper.lab.wire import ETH_P_ALL
 from lvskeeper.observe.views.director import CookiesView
 from lvskeeper.units import format_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.asyncio]
 
 VIP4, VIP6, EVERY_PORT = VIPS4[0], VIPS6[0], VIPS4[1]
 RATE = 20

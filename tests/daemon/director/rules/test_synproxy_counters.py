@@ -149,6 +149,7 @@ def flooded() -> Iterator[socket.socket]:
             yield raw
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_a_real_flood_is_counted_and_reported(flooded: socket.socket) -> None:
     events: list[Event] = []

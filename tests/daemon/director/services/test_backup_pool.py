@@ -10,7 +10,7 @@ from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 
-pytestmark = [pytest.mark.root, pytest.mark.steady_clock]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.steady_clock]
 
 FIRST, BACKUP = PORTS[:2]
 

@@ -25,7 +25,7 @@ from support.waiting import LIMIT
 
 from lvskeeper.core.ipvs.dialect import MAINLINE
 
-pytestmark = [pytest.mark.root, pytest.mark.steady_clock(skip=False)]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.steady_clock(skip=False)]
 
 
 def text(vip: str, server: str, seconds: float) -> str:

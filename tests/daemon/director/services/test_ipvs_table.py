@@ -22,7 +22,7 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.asyncio
+pytestmark = [pytest.mark.integration, pytest.mark.asyncio]
 
 KEY = DestKey(parse_address("198.51.100.1"), 8080)
 SERVICES = [Service(KEYS[0], "rr"), Service(KEYS[2], "rr")]

@@ -23,6 +23,8 @@ from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.units import Address, parse_address
 
+pytestmark = pytest.mark.integration
+
 WEB = KEYS[0]
 KEY = DestKey(parse_address("198.51.100.1"), 8080)
 LIPS = [Address(bytes((203, 0, 113, last))) for last in range(1, 9)]

@@ -13,7 +13,12 @@ from support.networks.fullnat_net import empty_namespace, run
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.ipc.channel import Mail, Stop
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock,
+]
 
 PORT = PORTS[0]
 RS = f"[127.0.0.1]:tcp:{PORT}"

@@ -40,6 +40,7 @@ def reboot(run_dir, state_dir, *, after=0.0):
     (state_dir / FILE).write_text(json.dumps(saved))
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_an_order_of_format_1_holds_and_outlives_the_next_reboot(folders):
     (folders[0] / FILE).write_text(FORMAT_1.replace("KERNEL", this_kernel()))
@@ -56,6 +57,7 @@ def test_format_1_of_an_earlier_boot_has_ended_with_it(folders):
     assert not OverrideFile(*folders).load().entries
 
 
+@pytest.mark.integration
 def test_the_time_of_an_order_runs_on_while_the_machine_is_off(folders):
     now = time.monotonic()
     ended = {Subject("web"): Stamp(7.0, "lb2")}
@@ -67,6 +69,7 @@ def test_the_time_of_an_order_runs_on_while_the_machine_is_off(folders):
     assert loaded.ended == ended
 
 
+@pytest.mark.integration
 def test_an_order_that_a_wrong_clock_has_ended_outlives_the_next_reboot(folders, monkeypatch):
     now, true_time = time.monotonic(), time.time
     OverrideFile(*folders).save(Book({SUBJECT: Order(Kind.DRAIN, now, until=now + 3600)}))
@@ -95,6 +98,7 @@ def test_a_state_directory_that_takes_nothing_is_named_with_the_consequence(fold
         OverrideFile(*folders).save(Book())
 
 
+@pytest.mark.integration
 def test_an_outdated_copy_in_the_runtime_directory_does_not_win(folders):
     OverrideFile(*folders).save(Book())
     (folders[0] / f".{FILE}.{os.getpid()}").mkdir()  # where the draft would be

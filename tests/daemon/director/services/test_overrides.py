@@ -28,7 +28,12 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.observe.views.director import IpvsProcessView, OverridesView
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock,
+]
 
 FILE = configuration(*PORTS)
 VS = "tcp 198.51.100.1:80"

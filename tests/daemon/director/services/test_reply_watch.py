@@ -24,6 +24,8 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import Address, parse_address
 
+pytestmark = pytest.mark.integration
+
 KEY = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 80)
 ONE, TWO = (DestKey(parse_address(f"10.0.0.{number}"), 80) for number in (1, 2))
 SYN = 60

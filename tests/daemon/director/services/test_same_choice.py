@@ -18,7 +18,7 @@ from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.lab.netns import Namespace, delete, inside, laboratory_prefix, run_ip, set_sysctls
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.asyncio]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.asyncio]
 
 VIP = "192.0.2.10"
 PORTS = {53: "mh", 54: "sh"}

@@ -18,7 +18,12 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 if TYPE_CHECKING:
     from lvskeeper.observe.events.event import Event
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock,
+]
 
 
 def spec_of(folder: Path, router_id: str, check: str) -> DirectorSpec:

@@ -71,6 +71,7 @@ from lvskeeper.units import parse_address
 E = TypeVar("E", bound=Event)
 
 pytestmark = [
+    pytest.mark.integration,
     pytest.mark.root,
     pytest.mark.skipif(find_program("conntrackd") is None, reason="no conntrackd"),
 ]

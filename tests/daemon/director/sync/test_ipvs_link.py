@@ -22,7 +22,7 @@ from lvskeeper.daemon.director.sync import ipvs_link
 from lvskeeper.daemon.director.sync.ipvs_link import FILL_TIMEOUT, IpvsLink
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.asyncio]
 
 HELD, OTHER, CLIENT, SERVER = (DestKey(bytes((10, 0, 0, n)), 80) for n in range(1, 5))
 LIFETIME = 900

@@ -14,7 +14,7 @@ from lvskeeper.kernel.conntrack.listeners import count_listeners
 from lvskeeper.kernel.network.ip_signs import MAX_WATCHED
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 def send(pair, sender, address):

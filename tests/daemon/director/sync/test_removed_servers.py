@@ -20,7 +20,7 @@ from lvskeeper.daemon.director.sync.removed_servers import RemovedServers
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs]
 
 VIP, CLIENT, IN, OUT = (DestKey(bytes((10, 0, 0, n)), 53) for n in range(1, 5))
 FLOW = "-p udp -s 10.0.0.2 -d 10.0.0.1 --sport 53 --dport 53"

@@ -41,7 +41,7 @@ from lvskeeper.kernel.conntrack.own_entries import flow_of
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, attributes
 from lvskeeper.netlink import NLM_F_CREATE, messages
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SHORT, ENDLESS = 0.5, 30
 """Delays. No test lasts for the long one, so load cannot make a connection old."""

@@ -41,7 +41,12 @@ from lvskeeper.observe.events.vips import VipRefused, VipsReordered
 from lvskeeper.observe.events.vrrp import LinkChanged
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock(skip=False),
+]
 
 VIP = parse_address("192.0.2.100")
 VMAC = VmacSpec("vrrp.51", mac=bytes.fromhex("00005e000133"))

@@ -25,7 +25,12 @@ from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock(skip=False),
+]
 
 KEY: Final = InstanceKey("lo", 4, 1)
 VIP: Final = HeldAddress(parse_address("192.0.2.100"), 32, "lo")

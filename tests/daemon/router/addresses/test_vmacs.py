@@ -12,7 +12,7 @@ from lvskeeper.daemon.router.addresses.vmacs import MAX_REPAIRS, VmacManager
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 def test_a_device_that_stays_wrong_is_reported():

@@ -13,6 +13,8 @@ from lvskeeper.daemon.router.links.transport import Transport
 from lvskeeper.kernel.netlink.rtnetlink_codec import Link, PresentAddress
 from lvskeeper.units import parse_address
 
+pytestmark = pytest.mark.integration
+
 OWN = parse_address("10.0.0.1"), 30
 
 

@@ -342,6 +342,7 @@ async def test_close_drops_what_does_not_fit_and_reports_it(bench: Bench, tmp_pa
     assert [outcome.error for outcome in others] == ["dropped at stop"] * 5
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_security_refuses_what_others_may_write_for_root_only(
     bench: Bench, tmp_path: Path
@@ -400,6 +401,7 @@ async def test_lines_of_a_fifo_match_keepalived(bench: Bench, pipe: Path) -> Non
     assert not there(pipe)
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_a_fifo_gets_the_owner_that_is_configured(bench: Bench, pipe: Path) -> None:
     nobody = pwd.getpwnam("nobody")
@@ -433,6 +435,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.parametrize("answered", [True, False])
 async def test_nothing_waits_for_a_directory_service_that_hangs(
@@ -490,6 +493,7 @@ async def test_another_kind_of_file_is_reported_once_and_left_alone(
     assert not [*bench.notifier.problems()]
 
 
+@pytest.mark.integration
 async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_current_state(
     bench: Bench, pipe: Path
 ) -> None:
@@ -526,6 +530,7 @@ async def test_a_full_pipe_drops_lines_is_reported_once_and_ends_with_the_curren
     ear.close()
 
 
+@pytest.mark.integration
 @pytest.mark.steady_clock(off=True)
 async def test_a_full_pipe_that_goes_costs_nothing(bench: Bench, pipe: Path) -> None:
     bench.notifier.configure(fifos(Fifo(str(pipe))))
@@ -629,6 +634,7 @@ def restarted(pipe: Path, text: str) -> RouterSpec:
     return fifos(Fifo(str(pipe), reader=script))
 
 
+@pytest.mark.integration
 @pytest.mark.steady_clock(off=True)
 @pytest.mark.parametrize("reloads", [1, 3])
 async def test_as_keepalived_a_reload_restarts_the_reader_between_two_lines(
@@ -682,6 +688,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.integration
 @pytest.mark.steady_clock(off=True)
 async def test_the_other_role_keeps_its_lines_for_the_restarted_reader(
     bench: Bench, pipe: Path, tmp_path: Path
@@ -701,6 +708,7 @@ async def test_the_other_role_keeps_its_lines_for_the_restarted_reader(
     assert received(tmp_path) == [f"{pids(tmp_path)[1]} after the reload"]
 
 
+@pytest.mark.integration
 @pytest.mark.steady_clock(off=True)
 async def test_a_stop_during_a_restart_gives_the_lines_to_the_old_reader(
     bench: Bench, pipe: Path, tmp_path: Path
@@ -800,6 +808,7 @@ async def test_a_reader_is_killed_by_a_broken_pipe_as_programs_usually_are(
     assert not mask & 1 << signal.SIGXFSZ - 1
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_a_reader_runs_as_its_user(bench: Bench, pipe: Path, tmp_path: Path) -> None:
     log = tmp_path / "heard"
@@ -811,6 +820,7 @@ async def test_a_reader_runs_as_its_user(bench: Bench, pipe: Path, tmp_path: Pat
     await until(lambda: received(tmp_path) == ["nobody"])
 
 
+@pytest.mark.integration
 @pytest.mark.root
 async def test_security_refuses_a_reader_that_others_may_write(
     bench: Bench, pipe: Path, tmp_path: Path

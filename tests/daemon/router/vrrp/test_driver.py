@@ -28,7 +28,12 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import RouterResumed, VrrpLate, VrrpStateChanged
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    pytest.mark.asyncio,
+    pytest.mark.steady_clock(skip=False),
+]
 
 HERE, PEER = parse_address("127.0.0.1"), parse_address("127.0.0.9")
 INTERVAL = 0.05

@@ -12,7 +12,7 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.vrrp.garp_sender import GarpSender
 from lvskeeper.units import parse_address
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
 @pytest.mark.parametrize("device", [DEVICE, "lo"])

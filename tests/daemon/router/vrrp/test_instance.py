@@ -78,6 +78,7 @@ def test_a_signed_advert_counts_once_and_the_answer_continues_its_sequence() -> 
     assert answer.auth_header.sequence == 6
 
 
+@pytest.mark.integration
 @pytest.mark.asyncio
 async def test_weaker_masters_are_reported_up_to_a_limit_and_so_is_the_limit() -> None:
     runtime = signer("192.0.2.1")

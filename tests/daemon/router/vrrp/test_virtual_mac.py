@@ -21,7 +21,7 @@ from lvskeeper.daemon.router.base.component import Shared
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec, VmacKind, VmacSpec
 from lvskeeper.units import parse_address
 
-pytestmark = [pytest.mark.root, pytest.mark.asyncio]
+pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.asyncio]
 
 OWN_MAC, VIRTUAL_MAC = "02:00:00:00:00:01", "00:00:5e:00:01:33"
 VMAC = VmacSpec("vrrp.51", mac=bytes.fromhex(VIRTUAL_MAC.replace(":", "")))
