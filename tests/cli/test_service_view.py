@@ -1,6 +1,6 @@
 """``check`` and ``run -t`` judge a file as the service reads it.
 
-tests/package/package_test.py does the same with a real systemd.
+tests/package/test_package.py does the same with a real systemd.
 """
 
 import os

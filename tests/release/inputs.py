@@ -30,7 +30,7 @@ _MANUAL = "tests/support/manual.py"
 _ALL_PAGES = frozenset({"written_pages", "DOCS"})
 """Who imports one of these from the manual's module may read any page."""
 _PAGE = re.compile(r"(docs/.*|[^/]*)\.md")
-_ENTRY = re.compile(r"test_.*\.py|.*_test\.py|conftest\.py|__(init|main)__\.py")
+_ENTRY = re.compile(r"test_.*\.py|conftest\.py|__(init|main)__\.py")
 _NOT_PROSE = re.compile(rb"(?ms)^ *```.*?^ *```|^(?:    |\t|#|\|)[^\n]*")
 
 

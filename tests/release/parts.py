@@ -180,29 +180,29 @@ PARTS = (
     )),
     Part("upgrades", "the packages' scripts, stored files", (
         Files(
-            "upgrades", "package/upgrade_test.py package/keepalived_test.py",
+            "upgrades", "package/test_upgrade.py package/test_keepalived.py",
             load=Load.ONE_PROCESSOR,
         ),
     )),
     Part("installed", "the units, the daemon's rights", (
-        Files("service", "package/service_test.py", load=Load.ONE_PROCESSOR),
+        Files("service", "package/test_service.py", load=Load.ONE_PROCESSOR),
     )),
     Part("pair", "the manual's steps for a pair, doctor", (
-        Files("pair", "package/pair_test.py", load=Load.MACHINE),
+        Files("pair", "package/test_pair.py", load=Load.MACHINE),
     )),
     Part("ansible", "conf/ansible, orders, alerts", (
-        Files("playbooks", "package/ansible_test.py", load=Load.MACHINE),
-        Files("lint", "package/ansible_lint_test.py", load=Load.ONE_PROCESSOR),
+        Files("playbooks", "package/test_ansible.py", load=Load.MACHINE),
+        Files("lint", "package/test_ansible_lint.py", load=Load.ONE_PROCESSOR),
     )),
     Part("mistakes", "hints, problems, doctor", (
-        Files("mistakes", "package/mistakes_test.py", load=Load.ONE_PROCESSOR),
+        Files("mistakes", "package/test_mistakes.py", load=Load.ONE_PROCESSOR),
         Files("nat", "e2e/ipvs/test_nat_replies.py"),
     )),
     Part("examples", "conf/", (
-        Files("examples", "package/examples_test.py", load=Load.ONE_PROCESSOR),
+        Files("examples", "package/test_examples.py", load=Load.ONE_PROCESSOR),
     )),
     Part("arm", "packed structures, C calls, the laboratory's VM, pinned packages", (
-        Files("guests", "package/arm_test.py", processes=2, load=Load.ONE_PROCESSOR),
+        Files("guests", "package/test_arm.py", processes=2, load=Load.ONE_PROCESSOR),
     )),
     Part("bench", "code that runs for each check or advert", (
         Program("bench", "bench", Load.MACHINE),

@@ -13,7 +13,7 @@ from support.paths import ROOT, TESTS
 
 def test_each_file_with_long_tests_has_an_entry_and_each_entry_a_file():
     long = re.compile(r"mark\.(long|package)\b")
-    files = [file for file in TESTS.rglob("*test*.py") if long.search(file.read_text())]
+    files = [file for file in TESTS.rglob("test_*.py") if long.search(file.read_text())]
     names = {str(file.relative_to(ROOT)) for file in files}
     assert [name for name in names if files_of(name) is None] == []
     entries = {entry for part in PARTS for entry in part.work if isinstance(entry, Files)}

@@ -1,4 +1,4 @@
-"""``python -m tools.debian_machine``, as root: the machine of tests/package/service_test.py.
+"""``python -m tools.debian_machine``, as root: the machine of tests/package/test_service.py.
 
 ``boot`` runs it until ``stop`` or Ctrl-C. The other commands reach it from another terminal.
 """

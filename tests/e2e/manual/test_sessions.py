@@ -71,7 +71,7 @@ def test_the_director_without_haproxy_says_why_it_is_backup(tmp_path):
 def test_a_started_resource(tmp_path):
     (text,) = configurations(page("guides/resources"))
     with joined_pair(tmp_path) as (_, master, _):
-        # tests/package/resource_test.py has the real systemd
+        # tests/package/test_resource.py has the real systemd
         master.daemon.file.write_text(text.replace("/usr/bin/systemctl", "/bin/true"))
         master.start(master=True)
         master.daemon.wait_for("resource_started")

@@ -171,7 +171,7 @@ MISTAKES = {
         machine="ip link add br0 up type bridge; ip link set eth0 master br0", symptoms=SPLIT,
     ),
 }  # fmt: skip
-"""`mistakes_test.py` also has those that lvskeeper makes harmless. NAT without a way back needs
+"""`test_mistakes.py` also has those that lvskeeper makes harmless. NAT without a way back needs
 IPVS, so it is in `e2e/ipvs/test_nat_replies.py`."""
 
 

@@ -49,7 +49,7 @@ def ip_commands(lines: tuple[str, ...]) -> list[str]:
 
 def service_files() -> list[str]:
     """Return the files that define a virtual server, also by an include, and that none includes."""
-    # ansible_test.py serves clients with the template
+    # test_ansible.py serves clients with the template
     files = sorted(one for one in CONF.rglob("*") if one.is_file() and one.suffix != ".j2")
     parts = {part for file in files for part in _included(file)}
     return [str(one.relative_to(CONF)) for one in files if one not in parts and _serves(one)]

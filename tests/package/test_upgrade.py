@@ -1,6 +1,6 @@
 """What apt does to a running daemon, in a clean Debian under systemd.
 
-The kernel is the host's, so the daemons serve VRRP; keepalived_test.py has real clients.
+The kernel is the host's, so the daemons serve VRRP; test_keepalived.py has real clients.
 """
 
 import contextlib

@@ -1,4 +1,4 @@
-"""Each file in conf/ serves real clients under the installed service, as in service_test.py."""
+"""Each file in conf/ serves real clients under the installed service, as in test_service.py."""
 
 import platform
 import re
