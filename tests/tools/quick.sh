@@ -15,7 +15,7 @@ slowest=(
 )
 # Whole files that need more say so in their pytestmark: they would be imported in vain.
 mapfile -t files < <(
-    grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(ipvs|integration|long|package)\b' tests |
+    grep -rLzP --include='test_*.py' '\npytestmark = (.+\n)*?.*mark\.(root|ipvs|integration|long|package)\b' tests |
         grep -vxFf <(printf '%s\n' "${slowest[@]}") | sort
 )
 work=$(mktemp -d)

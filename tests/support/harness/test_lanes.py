@@ -32,13 +32,12 @@ import gc, time, pytest
 from pathlib import Path
 from support.harness.stalls import Stalls
 
-pytestmark = pytest.mark.integration
-
 def stall():
     for stalls in gc.unfreeze() or gc.get_objects():
         if type(stalls) is Stalls:
             stalls._last.value = time.monotonic()
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_once():
     if not Path("first").exists():
@@ -46,6 +45,7 @@ def test_once():
         stall()
         raise AssertionError("the first time")
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_always(): assert False
 
