@@ -15,7 +15,7 @@ done
 put packaging/copyright $doc/copyright
 cat LICENSE >>"$stage$doc/copyright"
 put packaging/systemd/script-users.conf $doc/script-users.conf
-for file in README.md CONTRIBUTING.md $(find docs -type f) packaging/monitoring/*; do
+for file in README.md CONTRIBUTING.md tests/README.md $(find docs -type f) packaging/monitoring/*; do
     put "$file" "$doc/$file"
 done
 find conf -type f | while read -r file; do

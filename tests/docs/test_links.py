@@ -5,7 +5,7 @@ import re
 import pytest
 from support.paths import ROOT
 
-PAGES = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]
+PAGES = [*ROOT.glob("*.md"), ROOT / "tests/README.md", *ROOT.glob("docs/**/*.md")]
 
 
 def anchors(text: str) -> set[str]:

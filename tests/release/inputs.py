@@ -23,13 +23,13 @@ FAILED_SEEDS = "tests/release/failed_seeds.txt"
 """It adds jobs, and changes none."""
 COMMON = ("tests/conftest.py", "tests/tools/root_image.py")
 """Every test uses these modules, and what they use."""
-_SHARED_FOLDERS = ("tests/golden/", "tests/support/")
+_SHARED_FOLDERS = ("tests/golden/", "tests/support/", "tests/tools/")
 _RUNNERS = ("tests/release/jobs.py", "tests/release/outcomes.py")
 """They decide how a test runs, but do not use what their imports name."""
 _MANUAL = "tests/support/manual.py"
 _ALL_PAGES = frozenset({"written_pages", "DOCS"})
 """Who imports one of these from the manual's module may read any page."""
-_PAGE = re.compile(r"(docs/.*|[^/]*)\.md")
+_PAGE = re.compile(r"(docs/.*|tests/README|[^/]*)\.md")
 _ENTRY = re.compile(r"test_.*\.py|conftest\.py|__(init|main)__\.py")
 _NOT_PROSE = re.compile(rb"(?ms)^ *```.*?^ *```|^(?:    |\t|#|\|)[^\n]*")
 
@@ -50,9 +50,11 @@ class Inputs:
             if Path(name).is_file() and name != FAILED_SEEDS:
                 self._add(name)
         self._modules = {_dotted(name): name for name in self._references}
-        self._tests_files = [name for name in self._hashes if name.startswith("tests/")]
-        self._uses = {name: set(self._used_by(name)) for name in self._references}
         self._pages = [name for name in self._hashes if _PAGE.fullmatch(name)]
+        self._tests_files = [
+            name for name in self._hashes if name.startswith("tests/") and name not in self._pages
+        ]
+        self._uses = {name: set(self._used_by(name)) for name in self._references}
         self._always = {name for name in self._hashes if self._is_always_input(name)}
         used = set().union(*self._uses.values())
         self._always.update(
@@ -73,7 +75,7 @@ class Inputs:
     def _is_always_input(self, name: str) -> bool:
         if name in self._references:
             return name in _RUNNERS
-        if name.startswith("tests/"):
+        if name.startswith("tests/") and name not in self._pages:
             return name.startswith(_SHARED_FOLDERS) or name.count("/") == 1
         return _is_built(name)
 

@@ -49,7 +49,7 @@ INPUTS = (
 OTHERS = (
     "tests/own/test_neighbour.py", "tests/other/unused.py", "tests/support/unused.py",
     "tests/far/conftest.py", "tests/far/data.conf", "docs/guides/other.md", "docs/pictures/a.svg",
-    "tests/release/failed_seeds.txt",
+    "tests/release/failed_seeds.txt", "tests/README.md",
 )  # fmt: skip
 
 

@@ -23,12 +23,12 @@ def test_each_file_with_long_tests_has_an_entry_and_each_entry_a_file():
 def test_the_help_and_the_guide_begin_with_four_targets_and_have_each_part():
     shown = subprocess.check_output(["make", "--silent", "-C", ROOT, "help"], text=True)
     guide = (ROOT / "CONTRIBUTING.md").read_text()
-    for text, target, row in (
-        (shown, r"(?m)^make (\w+)", r"(?m)^  PART=(\w+) +(.*)"),
-        (guide, r"\| `make (\w+)` \|", r"(?m)^\| `(\w+)` \| (.*?) \|"),
-    ):
-        assert re.findall(target, text)[:4] == ["quick", "test", "integration", "release"]
-        assert re.findall(row, text) == [(part.name, part.change) for part in PARTS]
+    targets = ["quick", "test", "integration", "release"]
+    assert re.findall(r"(?m)^make (\w+)", shown)[:4] == targets
+    assert re.findall(r"\| `make (\w+)` \|", guide)[:4] == targets
+    parts = [(part.name, part.change) for part in PARTS]
+    assert re.findall(r"(?m)^  PART=(\w+) +(.*)", shown) == parts
+    assert re.findall(r"(?m)^\| `(\w+)` \| (.*?) \|", (TESTS / "README.md").read_text()) == parts
 
 
 def test_the_time_of_a_part_has_no_overlaps_and_no_pauses():

@@ -98,7 +98,7 @@ def main() -> int:
     for folder, number in above.items():
         print(
             f"{folder}: {number} fixed sleeps and literal time limits,"
-            f" {limits.get(folder, 0)} allowed (CONTRIBUTING.md)"
+            f" {limits.get(folder, 0)} allowed (tests/README.md)"
         )
     return 1 if above else 0
 

@@ -89,12 +89,13 @@ def stage(folder: Path) -> None:
 
     for name in ("docs", "packaging/monitoring"):
         shutil.copytree(ROOT / name, folder / name, ignore=shutil.ignore_patterns("*.md"))
-    for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md")]:
+    for page in [*ROOT.glob("*.md"), ROOT / "tests/README.md", *ROOT.glob("docs/**/*.md")]:
         text = LINK.sub(lambda link, page=page: place(page, link[0]), page.read_text())
         if page == INDEX:
             write("index.md", f"{text}\n{navigation(INDEX.read_text())}\n")
         else:
-            write(str(page.relative_to(ROOT)), UNLISTED * (page.parent == ROOT) + text)
+            is_listed = page.is_relative_to(INDEX.parent)
+            write(str(page.relative_to(ROOT)), text if is_listed else UNLISTED + text)
     write("static/tables.css", TABLES)
     write("conf.py", "".join(f"{name} = {value!r}\n" for name, value in SETTINGS.items()))
 
