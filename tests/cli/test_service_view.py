@@ -1,6 +1,6 @@
 """``check`` and ``run -t`` judge a file as the service reads it.
 
-tests/package/package_test.py does the same with a real systemd.
+tests/package/test_package.py does the same with a real systemd.
 """
 
 import os
@@ -15,7 +15,7 @@ from lvskeeper.cli.main import main
 from lvskeeper.daemon.compile import service
 from lvskeeper.kernel.bpf import libbpf
 
-pytestmark = pytest.mark.root
+pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 SHOWN = """LoadState=loaded
 User=daemon

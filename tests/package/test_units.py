@@ -67,6 +67,7 @@ def test_the_service_of_firewalld_has_all_that_directors_send_each_other() -> No
     assert set(re.findall(r'(?:port|value)="(\d+)"', service)) == set(re.findall(r"\b\d+\b", cells))
 
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_the_switch_refuses_only_where_selinux_confines_keepalived(tmp_path: Path) -> None:
     program, enforce = tmp_path / "keepalived", tmp_path / "enforce"
@@ -97,6 +98,7 @@ def test_what_no_restart_mends_ends_it() -> None:
     ]  # fmt: skip
 
 
+@pytest.mark.integration
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
 @pytest.mark.parametrize("name", ["systemd/lvskeeper.service", "systemd/lvskeeper-toa.service"])
 def test_the_unit_is_hardened(name: str) -> None:
@@ -139,12 +141,12 @@ def test_all_packages_have_the_same_files(stage: str, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", [
-    "deb.sh", "stage.sh", "docs.sh", "debian/preinst", "debian/postinst", "debian/prerm",
+    "deb.sh", "stage.sh", "stage-docs.sh", "debian/preinst", "debian/postinst", "debian/prerm",
     "debian/postrm",
-    "bootstrap.sh", "test.sh", "bpf.sh", "toa-deb.sh", "toa-stage.sh", "toa/postinst", "toa/prerm",
+    "bootstrap.sh", "bpf.sh", "toa-deb.sh", "toa-stage.sh", "toa/postinst", "toa/prerm",
     "toa/postrm", "build-deb.sh", "keepalived-deb.sh", "keepalived/preinst", "keepalived/postinst",
     "keepalived/prerm", "keepalived/postrm", "upgrade/keep-libraries", "python.sh", "rpm.sh",
-    "toa-python.sh", "bundle.sh",
+    "toa-python.sh", "bundle.sh", "../tests/tools/test.sh",
 ])  # fmt: skip
 def test_the_scripts_are_right_for_the_shell(name: str) -> None:
     shell = "bash" if name.endswith(".sh") else "sh"
@@ -152,6 +154,7 @@ def test_the_scripts_are_right_for_the_shell(name: str) -> None:
     assert (PACKAGING / name).stat().st_mode & 0o111
 
 
+@pytest.mark.integration
 @pytest.mark.root
 @pytest.mark.skipif(shutil.which("systemd-tmpfiles") is None, reason="no systemd-tmpfiles here")
 def test_a_boot_leaves_modes_and_owners_as_they_are(tmp_path: Path) -> None:
@@ -178,7 +181,7 @@ def test_a_boot_leaves_modes_and_owners_as_they_are(tmp_path: Path) -> None:
 def test_links_and_paths_of_the_documentation_lead_somewhere_once_installed(
     tmp_path: Path,
 ) -> None:
-    subprocess.run([PACKAGING / "docs.sh", tmp_path], check=True)
+    subprocess.run([PACKAGING / "stage-docs.sh", tmp_path], check=True)
     folder = tmp_path / "usr/share/doc/lvskeeper"
     pages = sorted(folder.rglob("*.md"))
     assert len(pages) > 10

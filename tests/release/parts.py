@@ -88,9 +88,13 @@ LINKS = (
     "tests/sim/test_silent_links.py::test_random_schedules_end_with_one_master_that_has_its_links"
 )
 COMMANDS = (
-    "LVSKEEPER_SEED={seed} LVSKEEPER_COMMANDS={size} pytest tests/as_keepalived/test_scripts.py"
+    "LVSKEEPER_SEED={seed} LVSKEEPER_COMMANDS={size} pytest "
+    "tests/versus_keepalived/script_commands/test_scripts.py"
 )
-TWINS = "LVSKEEPER_SEED={seed} LVSKEEPER_TWINS={size} pytest tests/twins/test_random_files.py"
+TWINS = (
+    "LVSKEEPER_SEED={seed} LVSKEEPER_TWINS={size} pytest "
+    "tests/versus_keepalived/vrrp/test_random_files.py"
+)
 COPIES = "chaos.copies --seed {seed} --minutes {size} FNAT NAT"
 CHAOS = "chaos --seed {seed} --count {size}"
 SHARES = 4
@@ -136,17 +140,17 @@ PARTS = (
     )),
     Part("keepalived", "the drop-in, what must equal keepalived", (
         Search("twins", TWINS, 100, 500),
-        Search("services", "differential {seed} {size}", 100, 500, Load.WAITS),
-        Files("cases", "as_keepalived/* differential/* twins/* e2e/keepalived/*"),
+        Search("services", "versus_keepalived.checks {seed} {size}", 100, 500, Load.WAITS),
+        Files("cases", "versus_keepalived/* e2e/migration/* e2e/checks/test_agents.py"),
     )),
     Part("scripts", "how and when scripts run", (
-        Search("timelines", "timelines {seed} {last}", 16, 100),
+        Search("timelines", "versus_keepalived.script_timing {seed} {last}", 16, 100),
         Search("commands", f"{COMMANDS} -m 'not ipvs'", 200, 500),
         Search("commands-vm", f"{COMMANDS} -m ipvs", 200, 500, in_vm=True),
     )),
     Part("parser", "keywords, the parser", (
         Search("fuzz", "fuzz {size} --seed {seed}", 200_000, 1_000_000),
-        Files("files", "config/*", load=Load.ONE_PROCESSOR),
+        Files("files", "config/* versus_keepalived/config/*", load=Load.ONE_PROCESSOR),
     )),
     Part("schedules", "VRRP's state machine", (
         Search("half-1", f"{SCHEDULES} -k '{HALF}'", 4000, 34_000),
@@ -176,29 +180,29 @@ PARTS = (
     )),
     Part("upgrades", "the packages' scripts, stored files", (
         Files(
-            "upgrades", "package/upgrade_test.py package/keepalived_test.py",
+            "upgrades", "package/test_upgrade.py package/test_keepalived.py",
             load=Load.ONE_PROCESSOR,
         ),
     )),
     Part("installed", "the units, the daemon's rights", (
-        Files("service", "package/service_test.py", load=Load.ONE_PROCESSOR),
+        Files("service", "package/test_service.py", load=Load.ONE_PROCESSOR),
     )),
     Part("pair", "the manual's steps for a pair, doctor", (
-        Files("pair", "package/pair_test.py", load=Load.MACHINE),
+        Files("pair", "package/test_pair.py", load=Load.MACHINE),
     )),
     Part("ansible", "conf/ansible, orders, alerts", (
-        Files("playbooks", "package/ansible_test.py", load=Load.MACHINE),
-        Files("lint", "package/ansible_lint_test.py", load=Load.ONE_PROCESSOR),
+        Files("playbooks", "package/test_ansible.py", load=Load.MACHINE),
+        Files("lint", "package/test_ansible_lint.py", load=Load.ONE_PROCESSOR),
     )),
     Part("mistakes", "hints, problems, doctor", (
-        Files("mistakes", "package/mistakes_test.py", load=Load.ONE_PROCESSOR),
+        Files("mistakes", "package/test_mistakes.py", load=Load.ONE_PROCESSOR),
         Files("nat", "e2e/ipvs/test_nat_replies.py"),
     )),
     Part("examples", "conf/", (
-        Files("examples", "package/examples_test.py", load=Load.ONE_PROCESSOR),
+        Files("examples", "package/test_examples.py", load=Load.ONE_PROCESSOR),
     )),
     Part("arm", "packed structures, C calls, the laboratory's VM, pinned packages", (
-        Files("guests", "package/arm_test.py", processes=2, load=Load.ONE_PROCESSOR),
+        Files("guests", "package/test_arm.py", processes=2, load=Load.ONE_PROCESSOR),
     )),
     Part("bench", "code that runs for each check or advert", (
         Program("bench", "bench", Load.MACHINE),

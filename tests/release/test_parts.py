@@ -4,7 +4,6 @@ import re
 import subprocess
 
 from release import failed_seeds
-from release.collection import PACKAGE_TESTS
 from release.parts import PARTS, Files, Load, Search, files_of
 from release.record import Run
 from release.runner import may_start
@@ -13,11 +12,9 @@ from support.paths import ROOT, TESTS
 
 
 def test_each_file_with_long_tests_has_an_entry_and_each_entry_a_file():
-    long = re.compile(r"mark\.long\b")
+    long = re.compile(r"mark\.(long|package)\b")
     files = [file for file in TESTS.rglob("test_*.py") if long.search(file.read_text())]
-    files += (TESTS / "package").glob(f"*{PACKAGE_TESTS}")
     names = {str(file.relative_to(ROOT)) for file in files}
-    names.discard("tests/test_tiers.py")  # it only quotes the mark
     assert [name for name in names if files_of(name) is None] == []
     entries = {entry for part in PARTS for entry in part.work if isinstance(entry, Files)}
     assert entries - set(map(files_of, names)) == set()
@@ -26,12 +23,12 @@ def test_each_file_with_long_tests_has_an_entry_and_each_entry_a_file():
 def test_the_help_and_the_guide_begin_with_four_targets_and_have_each_part():
     shown = subprocess.check_output(["make", "--silent", "-C", ROOT, "help"], text=True)
     guide = (ROOT / "CONTRIBUTING.md").read_text()
-    for text, target, row in (
-        (shown, r"(?m)^make (\w+)", r"(?m)^  PART=(\w+) +(.*)"),
-        (guide, r"\| `make (\w+)` \|", r"(?m)^\| `(\w+)` \| (.*?) \|"),
-    ):
-        assert re.findall(target, text)[:4] == ["quick", "test", "integration", "release"]
-        assert re.findall(row, text) == [(part.name, part.change) for part in PARTS]
+    targets = ["quick", "test", "integration", "release"]
+    assert re.findall(r"(?m)^make (\w+)", shown)[:4] == targets
+    assert re.findall(r"\| `make (\w+)` \|", guide)[:4] == targets
+    parts = [(part.name, part.change) for part in PARTS]
+    assert re.findall(r"(?m)^  PART=(\w+) +(.*)", shown) == parts
+    assert re.findall(r"(?m)^\| `(\w+)` \| (.*?) \|", (TESTS / "README.md").read_text()) == parts
 
 
 def test_the_time_of_a_part_has_no_overlaps_and_no_pauses():
