@@ -27,7 +27,9 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
     def has_lost(self, before: "SyncRole") -> bool:
         """Return whether the peer may now serve connections that this director has served."""
         has_fewer = self.masters < before.masters
-        return has_fewer or self.master < before.master or self.others < before.others
+        has_lost_followed = before.master and not self.master
+        has_lost_others = before.others and not self.others
+        return has_fewer or has_lost_followed or has_lost_others
 
 
 @final

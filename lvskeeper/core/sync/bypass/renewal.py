@@ -239,9 +239,12 @@ class Renewals:
                 self._known[key] = known
             # The failure of an earlier connection's server would end this connection. So a backup
             # lets such an entry expire, and gets the copy again.
-            renews &= serves or known.connection.server == seen.connection.server
+            has_other_server = known.connection.server != seen.connection.server
+            if has_other_server and not serves:
+                renews = False
             silence = now - max(known.changed_at, self._moves.changed_at, self._moves.shared_at)
-            renews &= self._moves.is_alone or silence < max_silence
+            if silence >= max_silence and not self._moves.is_alone:
+                renews = False
             is_served = self._moves.is_alone or seen.connection.virtual.address in held
             if is_served and seen.is_copy and seen.may_end and silence >= timeout:
                 plan.silent.append(seen.connection)

@@ -37,5 +37,7 @@ class LocalPorts:
 
     def follow_role(self, *, serves: bool) -> None:
         """Note a new role."""
-        self.is_owed, self.deletion = not serves, None
-        self._has_served &= serves
+        self.is_owed = not serves
+        self.deletion = None
+        if not serves:
+            self._has_served = False

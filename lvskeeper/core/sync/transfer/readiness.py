@@ -200,8 +200,12 @@ class Outlook:
             self._span, self._stalls = (now, figures), 0
         elif now - began >= STALL_INTERVAL:
             least = max(2, (figures.sent - first.sent) // 4)
-            grown = figures.unconfirmed - first.unconfirmed >= least
+            has_grown = figures.unconfirmed - first.unconfirmed >= least
             is_busy = figures.received - first.received > now - began + 1
-            grown &= not is_busy or figures.unconfirmed > 2 * WINDOW
-            self._span, self._stalls = (now, figures), self._stalls + 1 if grown else 0
+            is_usual_backlog = is_busy and figures.unconfirmed <= 2 * WINDOW
+            self._span = now, figures
+            if has_grown and not is_usual_backlog:
+                self._stalls += 1
+            else:
+                self._stalls = 0
         return self._stalls > 1

@@ -208,10 +208,12 @@ class YoungConnections(Component):
             await asyncio.to_thread(_search, cancelled, reports_all=reports_all)
         except BaseException:
             cancelled.set()
-            self._reports_all |= reports_all
+            if reports_all:
+                self._reports_all = True
             self._search_is_due.set()
             raise
-        self._has_missed &= self._search_is_due.is_set()
+        if not self._search_is_due.is_set():
+            self._has_missed = False
 
 
 def _reports_twice(virtual: VirtualServerSpec) -> bool:
