@@ -129,7 +129,7 @@ def _run_in_vm(argv: list[str], machine: Machine) -> int:
         raise OperatorError(
             f"the root image {machine.root_image} is not a file",
             status=ExitStatus.CONFIG,
-            hint="`PYTHONPATH=tests python -m root_image FILE` makes one.",
+            hint="`PYTHONPATH=tests python -m tools.root_image FILE` makes one.",
         )
     image, accelerators, started = _prepare(), _accelerators(machine), time.monotonic()
     if machine.root_image is None and not processor_of(image).is_native:
