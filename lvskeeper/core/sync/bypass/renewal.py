@@ -240,10 +240,9 @@ class Renewals:
             # The failure of an earlier connection's server would end this connection. So a backup
             # lets such an entry expire, and gets the copy again.
             has_other_server = known.connection.server != seen.connection.server
-            if has_other_server and not serves:
-                renews = False
             silence = now - max(known.changed_at, self._moves.changed_at, self._moves.shared_at)
-            if silence >= max_silence and not self._moves.is_alone:
+            may_have_ended_elsewhere = silence >= max_silence and not self._moves.is_alone
+            if (has_other_server and not serves) or may_have_ended_elsewhere:
                 renews = False
             is_served = self._moves.is_alone or seen.connection.virtual.address in held
             if is_served and seen.is_copy and seen.may_end and silence >= timeout:
