@@ -260,7 +260,7 @@ class Chain:
             self._failed_turns = 0
             self._has_worked = True
         elif failed := self._failed:
-            self._give_way(failed)
+            self._review_failures(failed)
         elif self._works and self.mark is Mark.IMPAIRED:
             self.mark = Mark.WAITS
 
@@ -269,9 +269,10 @@ class Chain:
         peer_fails = any(peer.resources.failing for peer in self._peers)
         if peer_fails or self.mark is not Mark.NONE:
             return False
-        return all(found.has_begun for found in self._wanted)
+        return all(found.has_start_succeeded for found in self._wanted)
 
-    def _give_way(self, failed: Sequence[Resource]) -> None:
+    def _review_failures(self, failed: Sequence[Resource]) -> None:
+        """Give way, because the *failed* resources have used up their attempts."""
         # A peer without resources would never give the role back to the last caller.
         keeps_role = not self._peers and self._is_in_effect(failed[0])
         if not keeps_role:
@@ -280,7 +281,7 @@ class Chain:
             self.mark = Mark.IMPAIRED
             self.culprit = failed[0].spec.name
         addresses = (found for found in self._wanted if not found.spec.has_stop)
-        if any(found.has_begun and found not in failed for found in addresses):
+        if any(found.has_start_succeeded and found not in failed for found in addresses):
             self._has_worked = True
 
     def _is_in_effect(self, failing: Resource) -> bool:
@@ -390,7 +391,7 @@ class Chain:
         return Step(resource, action, due)
 
     def _holds_up_the_next(self, resource: Resource) -> bool:
-        is_ready = resource.has_begun and not resource.is_warming
+        is_ready = resource.has_start_succeeded and not resource.is_warming
         fails_but_serves = resource.failures > 0 and self._is_in_effect(resource)
         return not (is_ready or fails_but_serves)
 

@@ -14,7 +14,15 @@ FREE_DOUBTS: Final = 2
 
 @final
 class Failures:
-    """The attempts that have failed in a row. With ``attempts`` of them, the master gives way."""
+    """The attempts that have failed in a row.
+
+    Failed starts and checks count on a master, which gives way after ``attempts`` of them. Failed
+    stops count elsewhere, and only lengthen the pause.
+
+    A program is on probation while its last passed check came soon after its start. With an
+    interval of 10 s, one that ends at 25 s counts as a failed start. Its next run keeps that
+    failure until a check passes 60 s after the new start, so a crash loop uses up the attempts.
+    """
 
     def __init__(self) -> None:
         self.count = 0
@@ -36,7 +44,7 @@ class Failures:
             self.count = 0
         self._was_on_probation = is_on_probation
 
-    def on_stopped_working(self) -> None:
+    def on_broken(self) -> None:
         """Count an end during the probation as a failed start."""
         if self._was_on_probation:
             self.count += 1

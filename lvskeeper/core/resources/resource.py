@@ -26,14 +26,14 @@ CHECK_SLOWDOWN: Final = 20
 RESTART_DELAY: Final = 300.0
 """Seconds after its warm-up until a resource that never works is restarted; it may only be slow."""
 PROBATION: Final = 6
-"""Intervals after a start in which its end counts as a failed start, as in a crash loop."""
+"""Intervals after a start in which a passed check proves little: see :class:`Failures`."""
 
 _ALL: Final = set(State)
 _OFF: Final = {State.STOPPING, State.STOPPED}
 _NOT_WORKING_YET: Final = {state for state in State if PHASES[state] is Phase.STARTING}
 _WORKING: Final = {State.STARTED, State.STABLE}
 _RECHECKING: Final = {State.RECHECKING_STARTED, State.RECHECKING_STABLE}
-_NOT_BEGUN: Final = _ALL - {State.AWAITING_CHECK} - _WORKING - _RECHECKING
+_NOT_STARTED: Final = _ALL - {State.AWAITING_CHECK} - _WORKING - _RECHECKING
 _PAUSING: Final = {State.RETRYING, State.STOPPING}
 """The states with a pause after a failed command, which a doubt does not shorten."""
 
@@ -89,7 +89,7 @@ class Resource:
 
     @property
     def is_stable(self) -> bool:
-        """Whether it has proved that it works."""
+        """Whether it works, and peers may rely on that."""
         return self.state in {State.STABLE, State.RECHECKING_STABLE}
 
     @property
@@ -98,7 +98,7 @@ class Resource:
         return self.spec.has_stop and self.state is not State.STOPPED
 
     @property
-    def has_begun(self) -> bool:
+    def has_start_succeeded(self) -> bool:
         """Whether its last start has succeeded, so that it works or waits for a check."""
         return self.state is State.AWAITING_CHECK or self.phase is Phase.STARTED
 
@@ -114,7 +114,7 @@ class Resource:
         """The command that a master runs next. The start stands in for a missing command."""
         if self.state is State.RESTARTING and self.spec.has_stop:
             return Action.STOP
-        may_work = self.has_begun or self.state is State.UNKNOWN
+        may_work = self.has_start_succeeded or self.state is State.UNKNOWN
         if may_work and self.spec.has_check:
             return Action.CHECK
         return Action.START
@@ -194,15 +194,15 @@ class Resource:
     def _on_first_failed_check(self, now: float) -> None:
         """Check again in a second. Without a stop command, start it again at once."""
         if not self.spec.has_stop:
-            self._on_stopped_working(now)
+            self._on_broken(now)
         elif self.state is State.STABLE:  # one lost probe must not stop a service
             self._enter(State.RECHECKING_STABLE, now, due=now + FIRST_PAUSE)
         else:
             self._enter(State.RECHECKING_STARTED, now, due=now + FIRST_PAUSE)
 
-    def _on_stopped_working(self, now: float) -> None:
+    def _on_broken(self, now: float) -> None:
         """Stop and start it. Count a failure if it has worked only briefly."""
-        self._failures.on_stopped_working()
+        self._failures.on_broken()
         if self.spec.has_stop:  # a cloud's address does not crash: another master takes it
             self._crashes.add(now)
         self._enter(State.RESTARTING, now)
@@ -210,13 +210,13 @@ class Resource:
     def _on_not_working_yet(self, now: float) -> None:
         """Go on checking, and start it once an interval. Count failures after the warm-up."""
         if not self.is_warming:
-            self._on_failed_warm_up(now)
+            self._on_check_overdue(now)
         elif self._was_started_within(1, now):
             self._await_check(now)
         else:
             self._enter(State.STARTING, now)
 
-    def _on_failed_warm_up(self, now: float) -> None:
+    def _on_check_overdue(self, now: float) -> None:
         """Count the failure and start it again; stop it first if it has failed for long."""
         spec = self.spec
         if spec.warmup > 0:
@@ -236,7 +236,7 @@ class Resource:
 
     # -- handlers: the stop
 
-    def _on_stopped_for_restart(self, now: float) -> None:
+    def _start_after_stop(self, now: float) -> None:
         """Start it. If the stop took its whole timeout, use up the attempts."""
         has_timed_out = now - self.since >= self.spec.timeout
         if has_timed_out:  # its start would hang too
@@ -328,15 +328,15 @@ class Resource:
         _row(Event.START_FAILED, _ALL, _on_start_failed, State.RETRYING),
         # The check
         _row(Event.CHECK_PASSED, _ALL, _on_working, *_WORKING),
-        _row(Event.CHECK_FAILED, _NOT_BEGUN, _on_not_running, State.STARTING),
+        _row(Event.CHECK_FAILED, _NOT_STARTED, _on_not_running, State.STARTING),
         _row(Event.CHECK_FAILED, {State.AWAITING_CHECK}, _on_not_working_yet,
              State.STARTING, State.RESTARTING),
         _row(Event.CHECK_FAILED, _WORKING, _on_first_failed_check, *_RECHECKING, State.RESTARTING),
-        _row(Event.CHECK_FAILED, _RECHECKING, _on_stopped_working, State.RESTARTING),
+        _row(Event.CHECK_FAILED, _RECHECKING, _on_broken, State.RESTARTING),
         # The stop
-        _row(Event.STOP_SUCCEEDED, _NOT_WORKING_YET, _on_stopped_for_restart, State.STARTING),
+        _row(Event.STOP_SUCCEEDED, _NOT_WORKING_YET, _start_after_stop, State.STARTING),
         _row(Event.STOP_SUCCEEDED, _ALL - _NOT_WORKING_YET, _on_stop_succeeded, State.STOPPED),
-        _row(Event.STOP_FAILED, _NOT_WORKING_YET, _on_stopped_for_restart, State.STARTING),
+        _row(Event.STOP_FAILED, _NOT_WORKING_YET, _start_after_stop, State.STARTING),
         _row(Event.STOP_FAILED, _ALL - _NOT_WORKING_YET, _on_stop_failed, State.STOPPING),
         _row(Event.STOP_CHANGED, {State.STOPPED}, _on_stop_changed, State.STOP_OUTDATED),
         # These change only when the next command is due.

@@ -31,7 +31,11 @@ class ResourceSpec(Struct, frozen=True):
     timeout: float
     attempts: int
     warmup: float = 0.0
-    """How long checks may fail after a start. With 0, nothing waits for the first check."""
+    """How long checks may fail after a start.
+
+    With 0, nothing waits for the first check, and there is neither the state STARTED nor a
+    probation.
+    """
 
     @property
     def time_to_give_way(self) -> float:

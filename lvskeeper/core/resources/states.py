@@ -28,13 +28,16 @@ class State(Enum):
     STARTED = "started"
     """A check has passed during the warm-up, less than an interval after the start."""
     STABLE = "stable"
-    """It works. With a warm-up, a check has shown that a whole interval after the start."""
+    """It works. With a warm-up, a check has shown that a whole interval after the start.
+
+    It may still be on probation, and then keeps its failures: see :class:`.counters.Failures`.
+    """
     RECHECKING_STARTED = "rechecking started"
     """It was STARTED and has failed one check. It counts as STARTED until the second check."""
     RECHECKING_STABLE = "rechecking stable"
     """It was STABLE and has failed one check. It counts as STABLE until the second check."""
     RESTARTING = "restarting"
-    """It does not work, so its stop runs before the next start."""
+    """It does not work, so its stop, if it has one, runs before the next start."""
     STOPPING = "stopping"
     """Its stop is next, and runs until it succeeds."""
     STOPPED = "stopped"

@@ -163,7 +163,7 @@ def test_without_a_warm_up_a_resource_that_has_never_worked_is_not_stopped():
 @pytest.mark.parametrize(("result", "state"), [("+", "started"), ("-", "starting")])
 def test_a_new_daemon_checks_first_and_counts_no_failure(result, state):
     run = Run(is_known=False)
-    assert (run.resource.has_begun, run.resource.is_stable) == (False, False)
+    assert (run.resource.has_start_succeeded, run.resource.is_stable) == (False, False)
     assert (run(result), run.state) == ("check@0", (state, 0, result == "+"))
     assert run("+") == ("check@10" if result == "+" else "start@0")
 
