@@ -17,7 +17,8 @@ def test_no_test_of_the_pure_packages_needs_root_or_ip_vs():
 
 
 def test_the_top_has_only_folders_and_each_is_on_the_map():
-    assert [file.name for file in TESTS.glob("*.py")] == ["conftest.py"]
+    loose = [file.name for file in TESTS.glob("*.py")]
+    assert loose == ["conftest.py"], "choose a folder by the map in tests/README.md"
     the_map = (TESTS / "README.md").read_text().partition("## The map")[2].partition("\n#")[0]
     first_cells = "".join(re.findall(r"(?m)^\| (.*?) \|", the_map))
     folders = {file.relative_to(TESTS).parts[0] for file in TESTS.glob("*/**/*.py")}

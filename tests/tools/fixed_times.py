@@ -8,7 +8,7 @@ sleep. Benchmarks measure real time, so they do not count.
 import ast
 import re
 import sys
-from collections import Counter
+from collections import defaultdict
 from pathlib import Path
 from typing import Final
 
@@ -70,16 +70,14 @@ def fixed_lines(source: str) -> list[int]:
     )
 
 
-def count() -> Counter[str]:
-    """Return how many fixed times each folder of tests has."""
-    found: Counter[str] = Counter()
+def places() -> dict[str, list[str]]:
+    """Return the fixed times of each folder of tests, as FILE:LINE."""
+    found = defaultdict(list)
     for file in sorted(ROOT.glob("tests/**/*.py")):
         path = file.relative_to(ROOT)
         if not path.is_relative_to("tests/bench"):
             for line in fixed_lines(file.read_text(encoding="utf-8")):
-                found[path.parent.as_posix()] += 1
-                if "--list" in sys.argv:
-                    print(f"{path}:{line}")
+                found[path.parent.as_posix()].append(f"{path}:{line}")
     return found
 
 
@@ -90,7 +88,10 @@ def main() -> int:
     """
     lines = LIMITS.read_text(encoding="utf-8").splitlines() if LIMITS.exists() else []
     limits = {folder: int(number) for folder, number in map(str.split, lines)}
-    found = count()
+    by_folder = places()
+    if "--list" in sys.argv:
+        print(*(place for listed in by_folder.values() for place in listed), sep="\n")
+    found = {folder: len(listed) for folder, listed in by_folder.items()}
     above = {folder: n for folder, n in found.items() if n > limits.get(folder, 0)}
     if "--write" in sys.argv and (not above or not lines):
         LIMITS.write_text("".join(f"{folder} {n}\n" for folder, n in sorted(found.items())))
@@ -98,7 +99,10 @@ def main() -> int:
     for folder, number in above.items():
         print(
             f"{folder}: {number} fixed sleeps and literal time limits,"
-            f" {limits.get(folder, 0)} allowed (tests/README.md)"
+            f" {limits.get(folder, 0)} allowed. Wait for an event instead, with support.waiting"
+            " (tests/README.md, Rules for tests). The new one is among these:",
+            *by_folder[folder],
+            sep="\n  ",
         )
     return 1 if above else 0
 

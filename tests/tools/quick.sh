@@ -40,4 +40,5 @@ half 0 || status=1
 wait $other || status=1
 wait $lint || status=1
 cat "$work/tests" "$work/lint"
+[ $status = 0 ] || echo "make quick has failed: above are the two halves of the tests, and lint" >&2
 exit $status

@@ -63,12 +63,12 @@ def test_each_missing_marker_fails_the_run_with_its_reason(tmp_path):
     assert done.returncode == pytest.ExitCode.USAGE_ERROR
     assert re.findall(r"::test_(.*): add @pytest.mark.integration", done.stderr) == [
         "ipvs needs ip_vs and shows no claim",
-        "loop runs an event loop without the marker `steady_clock`",
+        "loop runs an event loop on the real clock",
         "measures_in_a_helper measures time with `process_time`",
         "other_timers waits for real timers in spite of `steady_clock`",
         "program has `skipif`, and so depends on the machine",
         "root needs root, and so the machine's kernel",
-        "sleeps_in_a_property uses `sleep` without the marker `steady_clock`",
+        "sleeps_in_a_property uses `sleep` on the real clock",
     ]
 
 

@@ -65,9 +65,9 @@ def _why_it_waits(item: pytest.Function, names: set[str]) -> str:
         skips_waits = clock.kwargs.get("skip", True) and not clock.kwargs.get("off")
         return "" if skips_waits else "waits for real timers in spite of `steady_clock`"
     if item.get_closest_marker("asyncio") is not None:
-        return "runs an event loop without the marker `steady_clock`"
+        return "runs an event loop on the real clock"
     if waiting := names & WAITING:
-        return f"uses `{min(waiting)}` without the marker `steady_clock`"
+        return f"uses `{min(waiting)}` on the real clock"
     return ""
 
 
