@@ -200,7 +200,10 @@ FAULTS = [
 @pytest.mark.parametrize("group", [False, True], ids=["one", "group"])
 @pytest.mark.parametrize("variant", VARIANTS)
 def test_faults_of_the_backup_cost_nothing(tmp_path, variant, group):
-    with two_networks(tmp_path, replace(VARIANTS[variant], group=group)) as (site, first, *others):
+    shape = replace(VARIANTS[variant], group=group)
+    if variant == "fast":  # with the default, a master that is 30 ms late meets the limit W9
+        shape = replace(shape, lines="fast_failover 100")
+    with two_networks(tmp_path, shape) as (site, first, *others):
         site.start()
         wait_for_neighbours(site)
         began = time.monotonic()
