@@ -12,10 +12,12 @@ SAMPLE = """
 import os
 import pytest
 
+@pytest.mark.integration
 @pytest.mark.root
 def test_root() -> None:
     assert os.geteuid() == 0
 
+@pytest.mark.integration
 @pytest.mark.ipvs
 def test_ipvs() -> None:
     assert open("/proc/net/ip_vs").read()
