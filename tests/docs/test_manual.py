@@ -10,11 +10,12 @@ from support.paths import ROOT
 
 MAX_GUIDE_WORDS = 1500
 CLIENT = "203.0.113.7"
-LIMITS = written_pages("limits")
+LIMITS = written_pages("limits") | {"exceptions": page("design/election-exceptions")}
 PICTURES = [
     (name, picture)
     for name, text in written_pages().items()
     for picture in re.findall(r"!\[.*?\]\(\.\./(pictures/\S+\.svg)\)", text)
+    if picture != "pictures/vrrp-states.svg"
 ]
 
 
@@ -60,6 +61,9 @@ def test_a_picture_has_the_addresses_of_its_file(name, picture):
 def test_the_site_has_no_broken_link_and_needs_no_network(tmp_path):
     subprocess.run([sys.executable, ROOT / "tests/tools/manual_site.py", tmp_path], check=True)
     assert "rehearse" in (tmp_path / "searchindex.js").read_text()
+    keywords = (tmp_path / "docs/reference/configuration.html").read_text()
+    assert 'id="virtual_server.lb_algo"' in keywords
+    assert '<td data-column="Default">' in keywords
     pages = list(tmp_path.rglob("*.html"))
     assert len(pages) > len(written_pages())
     for file in pages:

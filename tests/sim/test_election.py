@@ -166,7 +166,7 @@ def test_flaps_hold_a_director_back_only_for_a_master_that_gets_the_clients(setu
 
 
 def test_the_manual_names_each_limit():
-    manual = " ".join((ROOT / "docs/limits/pair.md").read_text().split())
+    manual = " ".join((ROOT / "docs/design/election-exceptions.md").read_text().split())
     assert [name for name in (*LIMITS, LAST_ALONE) if f"| {name} |" not in manual] == []
 
 
