@@ -35,9 +35,6 @@ class _Facts(NamedTuple):
 ELSEWHERE: Final = "Clients do not come to this director now, and it could not serve them."
 """The effect of an outage on a director that does not have the address."""
 
-_LOG: Final = "Read the cause in `lvskeeper events --last 50`, or in the journal."
-_INSTANCE: Final = "Run `lvskeeper explain instance {}`."
-_SERVICE: Final = "Run `lvskeeper explain vs {}`."
 _SERVER: Final = (
     "Repair that server, or correct its check; `lvskeeper explain rs {}` has the details."
 )
@@ -69,7 +66,8 @@ class ProblemKind(_Facts, Enum):
         Cost.RISK,
         "A process of the daemon does not answer.",
         _NO_REACTION,
-        _LOG,
+        "Wait a moment: the daemon replaces a process that has died or is stuck. If this lasts, "
+        "relieve the machine of load or swapping, and read the journal.",
         alert="RoleSilent",
         is_defect=True,
     )
@@ -77,7 +75,8 @@ class ProblemKind(_Facts, Enum):
         Cost.RISK,
         "A process of the daemon has died several times in a few minutes.",
         "Each restart delays the reaction to a failure.",
-        _LOG,
+        "Read the journal before each role_died or role_stuck. Give the machine more memory or "
+        "CPU time if it lacks them; report a traceback as a bug.",
         is_defect=True,
     )
 
@@ -85,7 +84,9 @@ class ProblemKind(_Facts, Enum):
         Cost.OUTAGE,
         "A master's virtual address is not in the kernel.",
         "Its clients get no answer.",
-        _LOG + TO_DOCTOR,
+        "If no instance has the address, add it to virtual_ipaddress, and reload. Otherwise stop "
+        "the program that removes it; `lvskeeper events --last 50` shows that, or a refusal of "
+        "the kernel." + TO_DOCTOR,
         alert="KernelMismatch",
         is_defect=True,
     )
@@ -93,7 +94,8 @@ class ProblemKind(_Facts, Enum):
         Cost.RISK,
         "A director that is not master has a virtual address.",
         _TWO_PLACES,
-        _INSTANCE,
+        "Remove it with `ip address del`, and from the network settings or the script that added "
+        "it; `lvskeeper explain instance {}` has details.",
         alert="KernelMismatch",
         is_defect=True,
     )
@@ -220,29 +222,33 @@ class ProblemKind(_Facts, Enum):
     )
     INSTANCE_FAULT = _Facts(
         Cost.RISK,
-        "An instance is in FAULT.",
+        "An instance is in FAULT: something that it needs or tracks has failed.",
         "Clients are served only if another director is master; this one cannot be.",
-        _INSTANCE,
+        "Bring up the interface, or repair what the instance tracks; it then leaves FAULT by "
+        "itself. `lvskeeper explain instance {}` names each fault.",
         alert="InstanceFault",
     )
     INSTANCE_IMPAIRED = _Facts(
         Cost.RISK,
-        "An instance has a fault that its peers may have too.",
+        "An instance has a fault that its peers may have too, and so has priority 1.",
         "This director is only the last resort: it is master if no healthy one can be.",
-        _INSTANCE,
+        "Repair the tracked program, the link or the route that fails; the priority then returns. "
+        "`lvskeeper explain instance {}` names it.",
         alert="InstanceImpaired",
     )
     TRACKER_FAILS = _Facts(
         Cost.RISK,
         "A tracker with a weight fails, which only lowers the priority.",
         "Whenever this director is master, clients come to it despite the failure.",
-        _INSTANCE,
+        "Repair what it tests; `lvskeeper explain instance {}` has its result. To let such a "
+        "failure always move the addresses, write `weight impaired`.",
     )
     TAKEOVER_HELD = _Facts(
         Cost.RISK,
         "A backup waits although its priority would make it master.",
         "Clients stay with the present master meanwhile.",
-        _INSTANCE,
+        "Most waits end by themselves. If this one returns or lasts, repair the link, the full "
+        "table or the resource that `lvskeeper explain instance {}` names.",
     )
     NOTIFY_FAILED = _Facts(
         Cost.RISK,
@@ -279,7 +285,7 @@ class ProblemKind(_Facts, Enum):
     )
     SILENT_LINK = _Facts(
         Cost.RISK,
-        "A link has its carrier, but passes no heartbeats.",
+        "A link has its carrier, but passes no heartbeats between the directors.",
         "Clients are served only by a director whose link works.",
         "Check its cable and its switch port.",
         alert="SilentLink",
@@ -297,7 +303,8 @@ class ProblemKind(_Facts, Enum):
         Cost.RISK,
         "A configured BFD session is down.",
         "What tracks this session counts it as failed.",
-        "Run `lvskeeper explain bfd {}`.",
+        "Start BFD on the neighbour, repair the link, or let the firewalls pass UDP port 3784 "
+        "(4784 with multihop); `lvskeeper explain bfd {}` has the reason.",
         alert="BfdDown",
     )
 
@@ -313,7 +320,8 @@ class ProblemKind(_Facts, Enum):
         Cost.OUTAGE,
         "A virtual server has no real server in service.",
         "No real server gets its clients.",
-        _SERVICE,
+        "Repair a real server, correct its check, or give it a weight; `lvskeeper explain vs {}` "
+        "says why each is out.",
         alert="VirtualServerDown",
     )
     SERVICE_SILENT = _Facts(
@@ -333,14 +341,17 @@ class ProblemKind(_Facts, Enum):
         Cost.RISK,
         "A virtual server has less weight in service than its quorum.",
         "Too few real servers carry the whole load.",
-        _SERVICE,
+        "Bring real servers back, or lower `quorum` if fewer can carry the load; `lvskeeper "
+        "explain vs {}` says why each is out.",
         alert="QuorumLost",
     )
     SERVICE_IN_DOUBT = _Facts(
         Cost.RISK,
         "The checks pass, but something else shows that clients fail.",
         "Some or all of its clients may get no answer.",
-        _SERVICE + TO_DOCTOR,
+        "If clients wait, correct the real server's route back and its firewall. If all servers "
+        "are full, raise `uthreshold`. `lvskeeper explain vs {}` names these and other causes."
+        + TO_DOCTOR,
         stops_ready=False,
     )
     PROXY_MISMATCH = _Facts(
@@ -393,7 +404,7 @@ class ProblemKind(_Facts, Enum):
         Cost.RISK,
         "The director cannot make all checks in time.",
         "A failed server keeps getting clients for longer.",
-        _LOG,
+        "Raise `delay_loop`, or use cheaper checks: `SSL_GET` costs the most.",
     )
     PORTS_RUN_OUT = _Facts(
         Cost.RISK,
@@ -419,9 +430,10 @@ class ProblemKind(_Facts, Enum):
     )
     SYNC_CUTS = _Facts(
         Cost.RISK,
-        "The peer lacks copies of connections.",
+        "With `state_sync`, the peer lacks copies of the open connections.",
         "Clients are served, but must connect again after a fail-over.",
-        "Run `lvskeeper status sync -o wide` on each director." + TO_DOCTOR,
+        "Start the peer's daemon, install conntrackd, or let UDP ports 3780 and 8848 pass between "
+        "the directors; `lvskeeper status sync -o wide` on each says what is missing." + TO_DOCTOR,
         alert="StateNotCarried",
     )
 
@@ -474,7 +486,9 @@ class ProblemKind(_Facts, Enum):
         Cost.RISK,
         "Joined directors differ in their files, orders or results of checks.",
         "A fail-over changes how clients are served.",
-        "See `lvskeeper status --cluster`.",
+        "Give all directors the same file and the same orders, and reload. If a check differs, "
+        "repair the way from that director to the real server. `lvskeeper status --cluster` "
+        "compares them.",
         alert="NodesDiffer",
         stops_ready=False,
     )
@@ -497,7 +511,7 @@ class ProblemKind(_Facts, Enum):
         Cost.NONE,
         "The daemon cannot work with the SNMP master agent.",
         "Clients are served; SNMP is not.",
-        _LOG,
+        "Start snmpd with `master agentx`, and let lvskeeper's user use its socket.",
         is_defect=True,
         stops_ready=False,
     )

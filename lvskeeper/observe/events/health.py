@@ -24,7 +24,7 @@ class ChecksLate(Event, frozen=True):
     NAME: ClassVar = "checks_late"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.CHECKS_LATE,)
-    CURE: ClassVar = "Raise `delay_loop`, or use cheaper checks: `SSL_GET` costs the most."
+    CURE: ClassVar = Kind.CHECKS_LATE.step
     late: Annotated[str, "how late the checks start now"]
 
 

@@ -116,6 +116,6 @@ class SnmpFailed(Event, frozen=True):
     NAME: ClassVar = "snmp_failed"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.SNMP_FAILS,)
-    CURE: ClassVar = "Start snmpd with `master agentx`, and let lvskeeper's user use its socket."
+    CURE: ClassVar = Kind.SNMP_FAILS.step
     socket: Annotated[str, "the AgentX socket"]
     reason: Annotated[str, "why"]

@@ -13,7 +13,6 @@ from lvskeeper.core.resources.states import Phase
 from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
-from lvskeeper.observe.events.health import ChecksLate
 from lvskeeper.observe.events.vrrp import VrrpOwnerConflict
 from lvskeeper.observe.problem_kinds import ELSEWHERE, Cost
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
@@ -592,7 +591,7 @@ def _why(server: ServerView) -> str:
 def _of_ipvs_process(director: IpvsProcessView) -> Iterator[ProblemEntry]:
     if director.checks_late:
         text = f"checks start {format_age(director.checks_late)} late, because there are too many"
-        yield ProblemEntry(Kind.CHECKS_LATE, "", text, remedy=ChecksLate.CURE)
+        yield ProblemEntry(Kind.CHECKS_LATE, "", text)
     for pool in director.pools:
         if pool.state != "roomy":
             yield ProblemEntry(

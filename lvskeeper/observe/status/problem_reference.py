@@ -4,18 +4,20 @@ from typing import Final
 
 from lvskeeper.observe.problem_kinds import TO_DOCTOR, ProblemKind
 
-_HEAD: Final = (
-    "| kind | meaning | for clients | what to do | stops `--is-ready` |\n"
-    "| --- | --- | --- | --- | --- |\n"
-)
+_HEAD: Final = "| kind | what it means | what to do |\n| --- | --- | --- |\n"
 
 
 def with_kinds(page: str) -> str:
-    """Return the text of *page* with the current rows in the table that ends it."""
-    rows = (
-        f"| `{kind.label}` | {kind.meaning} | {kind.effect} "
-        f"| {kind.step.format('NAME').removesuffix(TO_DOCTOR)} "
-        f"| {'yes' if kind.stops_ready else 'no'} |\n"
-        for kind in sorted(ProblemKind, key=lambda kind: kind.label)
+    """Return the text of *page* with the current table, and the list after it, at its end."""
+    kinds = sorted(ProblemKind, key=lambda kind: kind.label)
+    rows = "".join(
+        f"| `{kind.label}` | {kind.meaning} {kind.effect} "
+        f"| {kind.step.format('NAME').removesuffix(TO_DOCTOR)} |\n"
+        for kind in kinds
     )
-    return page[: page.index(_HEAD)] + _HEAD + "".join(rows)
+    ignored = ", ".join(f"`{kind.label}`" for kind in kinds if not kind.stops_ready)
+    ready = (
+        "A problem makes `lvskeeper status --is-ready` fail, unless your own order causes it, or "
+        f"it has one of these kinds:\n{ignored}.\n"
+    )
+    return f"{page[: page.index(_HEAD)]}{_HEAD}{rows}\n{ready}"

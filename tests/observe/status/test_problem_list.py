@@ -19,7 +19,7 @@ from lvskeeper.observe.metrics.metric import Facts
 from lvskeeper.observe.page.history import History
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
-from lvskeeper.observe.problem_kinds import Cost, ProblemKind
+from lvskeeper.observe.problem_kinds import TO_DOCTOR, Cost, ProblemKind
 from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import MAX_PROBLEMS, briefly, problem_lines
 from lvskeeper.observe.status.text import SECTIONS, render_status
@@ -63,6 +63,13 @@ def test_each_view_shows_each_kind(kind, capsys):
     (family,) = (family for family in families if family.name == "lvskeeper_problems")
     labels = {"kind": kind.label, "subject": problem.subject, "cost": kind.cost.value}
     assert labels in [sample.labels for sample in family.samples]
+
+
+def test_each_kind_has_its_own_meaning_and_a_step_that_does_more_than_point_elsewhere():
+    assert len({kind.meaning for kind in ProblemKind} - {""}) == len(ProblemKind)
+    only_points = re.compile(r"((Run|See|Read the cause in) `[^`]*`[^.,;:]*(, or in .*)?\.)?")
+    steps = {kind.label: kind.step.removesuffix(TO_DOCTOR) for kind in ProblemKind}
+    assert [label for label, step in steps.items() if only_points.fullmatch(step)] == []
 
 
 @pytest.mark.parametrize("kind", [kind for kind in ProblemKind if kind.is_explained], ids=str)
