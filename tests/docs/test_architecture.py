@@ -9,28 +9,33 @@ from support.paths import ROOT
 from lvskeeper.core.vrrp.machine.instance import TRANSITIONS
 
 PAGE = ROOT / "docs/design/architecture.md"
+PICTURE = ROOT / "docs/pictures/vrrp-states.svg"
 PACKAGE = ROOT / "lvskeeper"
 
 
-def diagram() -> str:
-    """Return the state diagram in Mermaid's language: an arrow for each pair of states."""
+def changes() -> dict[tuple[str, str], list[str]]:
+    """Return the events that can lead from one state to another, for each such pair."""
     arrows: dict[tuple[str, str], list[str]] = {}
     for (state, event), transition in TRANSITIONS.items():
         for target in transition.to - {state}:
             words = re.sub(r"(?<!^)(?=[A-Z])", " ", event.__name__).lower()
             arrows.setdefault((state.value, target.value), []).append(words)
-    lines = [f"  {a} --> {b}: {', '.join(events)}" for (a, b), events in sorted(arrows.items())]
-    return "\n".join(["stateDiagram-v2", "  [*] --> INIT", *lines]) + "\n"
+    return arrows
 
 
-def test_the_diagram_follows_from_the_transition_table():
-    text = PAGE.read_text()
-    made = re.sub(
-        r"(?<=^```mermaid\n).*?(?=^```)", lambda _: diagram(), text, flags=re.DOTALL | re.MULTILINE
-    )
+def test_the_picture_has_an_arrow_for_each_change_of_state():
+    drawn = re.findall(r'<path id="(\w+)-(\w+)"', PICTURE.read_text())
+    assert sorted(drawn) == sorted(changes()), f"draw <path id='FROM-TO'> in {PICTURE}"
+    assert f"(../pictures/{PICTURE.name})" in PAGE.read_text()
+
+
+def test_the_events_follow_from_the_transition_table():
+    head = "| from | to | events |\n|---|---|---|\n"
+    rows = [f"| {a} | {b} | {', '.join(how)} |\n" for (a, b), how in sorted(changes().items())]
+    made = re.sub(rf"{re.escape(head)}(\|.*\n)*", head + "".join(rows), PAGE.read_text())
     if os.environ.get("LVSKEEPER_GOLDEN") == "write":
         PAGE.write_text(made)
-    assert "BACKUP --> MASTER" in made
+    assert "| BACKUP | MASTER |" in made
     assert PAGE.read_text() == made
 
 
