@@ -92,7 +92,7 @@ def file_page(example: str) -> str:
     """Return lvskeeper.conf(5); *example* is a file, whose first paragraph is left out."""
     from lvskeeper.config.keywords.keyword import Keyword, Status
     from lvskeeper.config.keywords.table import BLOCKS, SAME
-    from lvskeeper.config.reference.keywords import CONTENTS, render
+    from lvskeeper.config.reference.keywords import INTRO
 
     def keyword(keyword: Keyword) -> Iterator[str]:
         yield ".TP"
@@ -107,13 +107,11 @@ def file_page(example: str) -> str:
             paragraphs.append(f"{what}: {keyword.reason}." if keyword.reason else f"{what}.")
         yield from _text(" ".join(filter(None, paragraphs)))
 
-    page = render().replace(CONTENTS, "", 1)
-    prose, _, rest = page.partition("\n## Keywords\n")
-    intro = rest.partition("\nBlocks: ")[0]
+    prose, _, intro = INTRO.partition("\n## Keywords\n")
     lines = [
         *_head("LVSKEEPER.CONF", 5, "lvskeeper.conf", "configuration of lvskeeper"),
         ".SH DESCRIPTION",
-        *_markdown(prose.partition("\n")[2]),
+        *_markdown(prose),
         ".SH KEYWORDS",
         *_markdown(intro),
     ]

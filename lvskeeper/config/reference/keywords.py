@@ -5,12 +5,16 @@ from typing import Final
 from lvskeeper.config.keywords.keyword import Keyword, Status
 from lvskeeper.config.keywords.table import BLOCKS, SAME
 
-CONTENTS: Final = """
-[keepalived.conf](#the-form-of-keepalivedconf) · [YAML](#the-form-of-yaml) ·
-[Convert](#from-one-form-to-the-other) · [Keywords](#keywords)
-"""
 _TITLE: Final = "# Configuration\n"
-_INTRO: Final = """
+_CONTENTS: Final = """
+A file consists of blocks, and each block has a table of its keywords on this page. Most files need
+[virtual_server](#virtual_server) for a balanced service, [real_server](#real_server) with a check
+for each machine behind it, and [vrrp_instance](#vrrp_instance) for the address that moves.
+
+- **The file:** [as keepalived.conf](#the-form-of-keepalivedconf) · [as YAML](#the-form-of-yaml) ·
+  [convert it](#from-one-form-to-the-other) · [how to read the tables](#keywords)
+"""
+INTRO: Final = """
 `lvskeeper check FILE` finds all errors of a file and changes nothing. Its exit status is 0 for a
 good file, 1 for warnings with `--strict`, and 2 for errors. `--format json` prints one JSON
 document, `--format github` workflow commands. `--as PATH` checks a new file before it replaces
@@ -127,6 +131,14 @@ A real server is up while all its checks succeed. Differences from keepalived:
 """
 
 _TOP: Final = "Top level"
+_GROUPS: Final = {
+    "": "The whole director",
+    "virtual_server": "Balancing",
+    "SSL": "Checks",
+    "state_sync": "Fail-over",
+    "tunnel_group": "Tunnels of DPVS",
+}
+"""The first block of each line of the index, and that line's title."""
 _HEADS: Final = {
     Status.SERVED: "| Keyword | Default | Meaning | From | Since |",
     Status.NOTED: "| Ignored | Meaning | Reason | From | Since |",
@@ -164,12 +176,20 @@ def _section(block: str) -> list[str]:
     return lines
 
 
+def _index(blocks: list[str]) -> str:
+    groups: list[tuple[str, list[str]]] = []
+    for block in blocks:
+        if block in _GROUPS:
+            groups.append((_GROUPS[block], []))
+        title = block or _TOP
+        groups[-1][1].append(f"[{title}](#{title.lower().replace(' ', '-')})")
+    return "".join(f"- **{group}:** {' · '.join(links)}\n" for group, links in groups)
+
+
 def render() -> str:
     """Return the whole page."""
     blocks = [block for block in BLOCKS if block not in SAME]
-    titles = [block or _TOP for block in blocks]
-    contents = (f"[{title}](#{title.lower().replace(' ', '-')})" for title in titles)
-    lines = [f"{_TITLE}{CONTENTS}{_INTRO}".rstrip(), "", f"Blocks: {' · '.join(contents)}"]
+    lines = [f"{_TITLE}{_CONTENTS}{_index(blocks)}{INTRO}".rstrip()]
     for block in blocks:
         lines += _section(block)
     lines += [
