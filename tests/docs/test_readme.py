@@ -66,6 +66,11 @@ def test_the_figures_match_the_page_on_performance() -> None:
     ):
         assert all(cell in price for cell in row("CPU time and memory", name)[:2])
     assert all(cell in price for cell in row("Checks", "`HTTP_GET`")[:2])
+    for build in (
+        r"Debian \d+'s keepalived \S+",
+        r"keepalived \S+ built from source takes only \d+ MB",
+    ):
+        assert re.search(build, price)[0] in page
 
 
 def test_the_error_of_check_is_as_shown(tmp_path, monkeypatch, capsys) -> None:
