@@ -419,7 +419,8 @@ _UDP: Final = (
     Keyword(
         "payload",
         "HEX ...",
-        "Data to send.",
+        "Bytes of the datagram, in hexadecimal: a request that the server answers. See "
+        "docs/guides/udp.md.",
         check_values.payload,
         min_words=2,
         max_words=999,
@@ -461,7 +462,14 @@ _DNS: Final = (
         check_values.dns_type,
         default="SOA",
     ),
-    define.text("name", "NAME", "Name to request.", check_values.dns_name, default="the root"),
+    define.text(
+        "name",
+        "NAME",
+        "Name to request; choose one that the server knows without asking another. See "
+        "docs/guides/udp.md.",
+        check_values.dns_name,
+        default="the root",
+    ),
     Keyword(
         "require_answer",
         "[VALUE ...]",
@@ -558,12 +566,16 @@ BLOCKS: Final = (
     define.block(
         "UDP_CHECK",
         "",
-        "Up if the server responds to a datagram, or if only its host "
-        "responds to a ping. With `require_reply`, the server itself must respond.",
+        "Up if the server responds to a datagram, or if only its host responds to a ping. With "
+        "`require_reply`, the server itself must respond. See docs/guides/udp.md.",
         key="checks",
     ),
     define.block(
-        "DNS_CHECK", "", "Up if a DNS server responds without an error code.", key="checks"
+        "DNS_CHECK",
+        "",
+        "Sends a DNS query over UDP. Up if the server responds without an error code; with "
+        "`require_answer`, the response must also have the record. See docs/guides/udp.md.",
+        key="checks",
     ),
     define.block(
         "SMTP_CHECK",

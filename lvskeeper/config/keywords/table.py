@@ -64,7 +64,9 @@ _ROOT: Final = (
     define.block(
         "virtual_server",
         "ADDRESS [PORT] | fwmark N | group NAME",
-        "A virtual server. Without a port, or with port 0, it accepts all ports.",
+        "A service that clients connect to, and whose connections IPVS spreads over real "
+        "servers. Without a port, or with port 0, it accepts all ports. With `fwmark`, it "
+        "accepts the packets to which your firewall gives the mark N.",
         read=readers.virtual_server,
         min_words=2,
         max_words=3,
@@ -100,7 +102,11 @@ _NO_FLUSH_ON_STOP: Final = (
 
 _GLOBAL: Final = (
     define.text(
-        "router_id", "NAME", "Name of this director in logs.", readers.name, default="host name"
+        "router_id",
+        "NAME",
+        "Name of this director in logs and in the subject of mails.",
+        readers.name,
+        default="host name",
     ),
     Keyword(
         "script_user",
@@ -114,8 +120,8 @@ _GLOBAL: Final = (
     define.value(
         "notify_timeout",
         "SECONDS",
-        "Time limit of each notify and quorum script; 0: none. Then "
-        "its process group gets SIGTERM, and 2 seconds later SIGKILL.",
+        "Time limit of each notify and quorum script; 0: none. Then its process group gets "
+        "SIGTERM, and 2 seconds later SIGKILL. See docs/guides/notify.md.",
         readers.seconds(zero=True),
         default="60; under the name `keepalived`, none",
     ),
@@ -206,20 +212,26 @@ _GLOBAL: Final = (
     define.old(define.refused("lvs_flush_on_stop", "", _NO_FLUSH_ON_STOP), "lvs_flush_onstop"),
 )
 
-_INHIBIT: Final = "Keep a failed real server in the table with weight 0."
+_INHIBIT: Final = (
+    "Keep a failed real server in IPVS's table with weight 0 instead of removing it, so that its "
+    "open connections can finish. The same holds for a server that the sorry server replaces. See "
+    "docs/guides/sorry-server.md."
+)
 
 _VIRTUAL: Final = (
     define.value(
         "protocol",
         "TCP|UDP|SCTP",
-        "Transport protocol; required, except for a fwmark.",
+        "Transport protocol of the clients; required, except for a firewall mark (`fwmark`).",
         readers.choice("TCP", "UDP", "SCTP", fold=True),
         key="given_protocol",
     ),
     Keyword(
         "lb_algo",
         "SCHEDULER",
-        f"Scheduler: {', '.join(SCHEDULERS)}.",
+        "The scheduler, which chooses a real server for each new connection: "
+        f"{', '.join(SCHEDULERS)}. `rr` is round robin, `wlc` weighted least connection. See "
+        "docs/guides/schedulers.md.",
         readers.scheduler,
         min_words=2,
         default="wlc",
@@ -235,8 +247,9 @@ _VIRTUAL: Final = (
     Keyword(
         "lb_kind",
         "NAT | DR | FNAT | TUN [type ipip|gue|gre] [port N] [nocsum|csum|remcsum]",
-        "Forwarding method. FNAT (FULLNAT) also translates the client's address to a local "
-        "address.",
+        "Forwarding method: how packets reach the real servers, and replies the clients. FNAT "
+        "(FULLNAT) also translates the client's address to a local address. See "
+        "docs/concepts/forwarding.md.",
         readers.forwarding,
         min_words=2,
         max_words=7,
@@ -254,18 +267,40 @@ _VIRTUAL: Final = (
     Keyword(
         "laddr_group_name",
         "NAME",
-        "Local-address group, for FNAT.",
+        "FNAT: the `local_address_group` whose addresses the real servers see in place of the "
+        "clients'.",
         readers.name,
         min_words=2,
         origin="TD",
     ),
     *fullnat.VIRTUAL,
     *access.VIRTUAL,
-    define.bare("ops", "One-packet scheduling (UDP)."),
-    define.bare("sh-port", "Scheduler sh: also hash the source port."),
-    define.bare("sh-fallback", "Scheduler sh: use another server if the selected one is down."),
-    define.bare("mh-port", "Scheduler mh: also hash the source port."),
-    define.bare("mh-fallback", "Scheduler mh: use another server if the selected one is down."),
+    define.bare(
+        "ops",
+        "One-packet scheduling, for UDP: choose a real server for each datagram, instead of "
+        "once for each address and port of a client. With NAT, only for traffic without "
+        "replies. See docs/guides/udp.md.",
+    ),
+    define.bare(
+        "sh-port",
+        "Scheduler sh: also hash the client's port, so that the connections of one address reach "
+        "different servers. See docs/guides/schedulers.md.",
+    ),
+    define.bare(
+        "sh-fallback",
+        "Scheduler sh: use another server if the selected one has weight 0 or has reached its "
+        "`uthreshold`. See docs/guides/schedulers.md.",
+    ),
+    define.bare(
+        "mh-port",
+        "Scheduler mh: also hash the client's port, so that the connections of one address reach "
+        "different servers. See docs/guides/schedulers.md.",
+    ),
+    define.bare(
+        "mh-fallback",
+        "Scheduler mh: use another server if the selected one has weight 0 or has reached its "
+        "`uthreshold`. See docs/guides/schedulers.md.",
+    ),
     define.bare("flag-1", "The same as `sh-fallback` or `mh-fallback`."),
     define.bare("flag-2", "The same as `sh-port` or `mh-port`."),
     define.value(
@@ -278,14 +313,18 @@ _VIRTUAL: Final = (
     Keyword(
         "persistence_timeout",
         "[SECONDS]",
-        "How long a client keeps its server.",
+        "Sticky sessions: all connections from one client address go to the same real server. "
+        "Each new connection restarts this time, and the client also keeps its server while IPVS "
+        "knows one of its connections. See docs/guides/sticky-sessions.md.",
         readers.persistence_timeout,
         default="off; 360 without a number",
     ),
     define.value(
         "persistence_granularity",
         "NETMASK|PREFIX",
-        "Clients in the same network of this size use the same server; turns persistence on.",
+        "Clients in the same network of this size use the same server: a netmask such as "
+        "255.255.255.0 for IPv4, a prefix length for IPv6. Turns persistence on. See "
+        "docs/guides/sticky-sessions.md.",
         readers.granularity,
         default="one client",
     ),
@@ -322,19 +361,30 @@ _VIRTUAL: Final = (
     define.value(
         "quorum",
         "N",
-        "Total weight of real servers that must be up.",
+        "The sum of the weights that the real servers that are up must have. Below it, the "
+        "quorum is lost: the `sorry_server` gets all new clients. Without one, the remaining "
+        "servers still get them. See docs/guides/sorry-server.md.",
         readers.integer(1, 2**31 - 1),
         default="1",
     ),
     define.value(
         "hysteresis",
         "N",
-        "The quorum is reached at quorum plus this, and lost below quorum minus this.",
+        "A margin that keeps an unsteady server from switching the service back and forth: the "
+        "quorum is reached at `quorum` plus this weight, and lost below `quorum` minus it. See "
+        "docs/guides/sorry-server.md.",
         readers.integer(0, 2**31 - 1),
         default="0",
     ),
-    define.command("quorum_up", "Run when the quorum is reached."),
-    define.command("quorum_down", "Run when the quorum is lost."),
+    define.command(
+        "quorum_up",
+        "Run when enough real servers are up again for the `quorum`, and at a start with enough "
+        "of them. See docs/guides/sorry-server.md.",
+    ),
+    define.command(
+        "quorum_down",
+        "Run when too few real servers are up for the `quorum`. See docs/guides/sorry-server.md.",
+    ),
     define.value(
         "weight",
         "N",
@@ -345,19 +395,23 @@ _VIRTUAL: Final = (
     Keyword(
         "sorry_server",
         "ADDRESS [PORT]",
-        "Server that clients get while the quorum is lost.",
+        "A server that gets all new clients while the `quorum` is lost, by default when no real "
+        "server is up. It usually shows a page of apology. It is not checked. See "
+        "docs/guides/sorry-server.md.",
         readers.endpoint,
         min_words=2,
         max_words=3,
     ),
     define.bare(
         "sorry_server_inhibit",
-        "Keep the sorry server in the table with weight 0 while it does not serve.",
+        "Keep the sorry server in IPVS's table with weight 0 while it does not serve, so that "
+        "its open connections can finish. See docs/guides/sorry-server.md.",
     ),
     Keyword(
         "sorry_server_lvs_method",
         "METHOD",
-        "Forwarding method of the sorry server.",
+        "Forwarding method of the sorry server, if different from the virtual server's. See "
+        "docs/guides/sorry-server.md.",
         readers.forwarding,
         min_words=2,
         max_words=7,
@@ -427,7 +481,8 @@ _VIRTUAL: Final = (
     define.block(
         "real_server",
         "ADDRESS [PORT]",
-        "A real server. Without a port, it uses the port of the service.",
+        "A machine that does the work of the service, with the checks that decide whether it "
+        "gets clients. Without a port, it uses the port of the service.",
         read=readers.endpoint,
         min_words=2,
         max_words=3,
@@ -458,7 +513,15 @@ _VIRTUAL: Final = (
 
 _REAL: Final = (
     snmp.NAME,
-    define.value("weight", "N", "Weight.", readers.integer(0, 2**31 - 1), default="1"),
+    define.value(
+        "weight",
+        "N",
+        "Its share of the clients, relative to the others: with `wlc` or `wrr`, weight 2 gets "
+        "twice as many as weight 1. With 0, it gets no new ones. The weight also counts for the "
+        "`quorum`. See docs/guides/schedulers.md.",
+        readers.integer(0, 2**31 - 1),
+        default="1",
+    ),
     Keyword(
         "lvs_method",
         "METHOD",
@@ -482,8 +545,16 @@ _REAL: Final = (
         readers.integer(0, 2**31 - 1),
         default="0: three quarters of uthreshold",
     ),
-    define.command("notify_up", "Run when the server comes up."),
-    define.command("notify_down", "Run when the server goes down."),
+    define.command(
+        "notify_up",
+        "Command to run when its checks bring the server up, on each director that checks it. "
+        "See docs/guides/notify.md.",
+    ),
+    define.command(
+        "notify_down",
+        "Command to run when its checks take the server down, on each director that checks it. "
+        "See docs/guides/notify.md.",
+    ),
     *checks.TIMING,
     define.flag("inhibit_on_failure", _INHIBIT),
     Keyword(

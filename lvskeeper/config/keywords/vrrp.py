@@ -142,22 +142,25 @@ _GLOBAL_ANNOUNCE: Final = (
     define.value(
         "vrrp_garp_master_delay",
         "SECONDS",
-        "Time between the first and the second burst of announcements; 0: no second burst.",
+        "A new master announces its VIPs to the neighbours in two bursts of gratuitous ARP, or "
+        "of neighbour advertisements in IPv6. This is the time between them; 0: no second "
+        "burst. See docs/troubleshooting.md.",
         vrrp_values.whole_seconds(86_400),
         default="5",
     ),
     define.value(
         "vrrp_garp_master_repeat",
         "N",
-        "Announcements of each address per burst.",
+        "How often a new master announces each VIP in one burst. See docs/troubleshooting.md.",
         _BURST,
         default="5",
     ),
     define.value(
         "vrrp_garp_master_refresh",
         "SECONDS",
-        "Interval of repeated announcements by a master. For a minute after a link came up it "
-        "is 1 second.",
+        "Interval at which a master announces its VIPs again, for neighbours that have missed "
+        "the move. For a minute after a link came up it is 1 second. See "
+        "docs/troubleshooting.md.",
         vrrp_values.whole_seconds(86_400),
         default="0: none",
     ),
@@ -185,14 +188,16 @@ _GLOBAL_ANNOUNCE: Final = (
     define.value(
         "vrrp_garp_interval",
         "SECONDS",
-        "Minimum time between two gratuitous ARPs on an interface.",
+        "Minimum time between two gratuitous ARPs on an interface, for switches that limit "
+        "their rate. See docs/troubleshooting.md.",
         vrrp_values.interval,
         default="0",
     ),
     define.value(
         "vrrp_gna_interval",
         "SECONDS",
-        "Minimum time between two unsolicited neighbour advertisements on an interface.",
+        "Minimum time between two unsolicited neighbour advertisements on an interface; they "
+        "announce an IPv6 VIP. See docs/troubleshooting.md.",
         vrrp_values.interval,
         default="0",
     ),
@@ -426,13 +431,14 @@ _GLOBAL_NOTIFY: Final = (
     ),
     _entries(
         "notification_email",
-        "Recipients of mail alerts; `ADDRESS` or `NAME <ADDRESS>` per line.",
+        "Recipients of the mails that `smtp_alert` asks for; `ADDRESS` or `NAME <ADDRESS>` per "
+        "line. See docs/guides/notify.md.",
         vrrp_values.mail_addresses,
     ),
     Keyword(
         "notification_email_from",
         "ADDRESS | NAME <ADDRESS>",
-        "Sender of mail alerts.",
+        "Sender of the mails that `smtp_alert` asks for. See docs/guides/notify.md.",
         vrrp_values.mail_address,
         min_words=2,
         max_words=99,
@@ -442,7 +448,8 @@ _GLOBAL_NOTIFY: Final = (
     Keyword(
         "smtp_server",
         "HOST [PORT]",
-        "Mail server.",
+        "Mail server that takes the alerts by plain SMTP, without TLS or a password; usually "
+        "127.0.0.1. See docs/guides/notify.md.",
         vrrp_values.mail_server,
         min_words=2,
         max_words=3,
@@ -463,12 +470,21 @@ _GLOBAL_NOTIFY: Final = (
         default="30",
     ),
     define.flag(
-        "smtp_alert", "Send a mail for each transition.", default="no; of real servers yes"
+        "smtp_alert",
+        "Send a mail when an instance, a sync group, a real server or a quorum changes its "
+        "state. Needs `smtp_server` and `notification_email`. See docs/guides/notify.md.",
+        default="no; of real servers yes",
     ),
-    define.flag("smtp_alert_vrrp", "Send a mail for each VRRP transition.", default="smtp_alert"),
+    define.flag(
+        "smtp_alert_vrrp",
+        "Send a mail when an instance or a sync group changes its state, as at a fail-over. See "
+        "docs/guides/notify.md.",
+        default="smtp_alert",
+    ),
     define.flag(
         "smtp_alert_checker",
-        "Send a mail for each transition of a real or virtual server.",
+        "Send a mail when a real server goes down or comes up, and when a virtual server loses "
+        "or regains its quorum. See docs/guides/notify.md.",
         default="smtp_alert",
     ),
     define.flag(
@@ -528,16 +544,37 @@ _NOTIFIES: Final = (
         "Names of `vrrp_resource` blocks. They start in this order, and stop in the reverse one.",
         vrrp_values.names,
     ),
-    define.command("notify_master", "Run when it becomes master."),
-    define.command("notify_backup", "Run when it becomes backup."),
-    define.command("notify_fault", "Run when it goes to FAULT."),
-    define.command("notify_stop", "Run when the daemon stops."),
+    define.command(
+        "notify_master",
+        "Command to run once when this director becomes master, as at a fail-over. A failure is "
+        "reported, but neither repeats it nor moves the VIPs. See docs/guides/notify.md.",
+    ),
+    define.command(
+        "notify_backup",
+        "Command to run when this director becomes backup: at its start, after a fault, or when "
+        "it gives the VIPs to another one. See docs/guides/notify.md.",
+    ),
+    define.command(
+        "notify_fault",
+        "Command to run when this director goes to FAULT, and so cannot be master, as when its "
+        "link is down. See docs/guides/notify.md.",
+    ),
+    define.command(
+        "notify_stop",
+        "Command to run when the daemon stops in order; a crash or a loss of power runs "
+        "nothing. See docs/guides/notify.md.",
+    ),
     define.command(
         "notify",
-        "Run on every transition, with the additional arguments "
-        "`INSTANCE|GROUP NAME STATE PRIORITY`.",
+        "Command to run at every change of the state, after the command for that state. It gets "
+        "the additional arguments `INSTANCE|GROUP NAME STATE PRIORITY`. See "
+        "docs/guides/notify.md.",
     ),
-    define.flag("smtp_alert", "Send a mail for each transition.", default="smtp_alert_vrrp"),
+    define.flag(
+        "smtp_alert",
+        "Send a mail when it changes its state, as at a fail-over. See docs/guides/notify.md.",
+        default="smtp_alert_vrrp",
+    ),
     define.flag(
         "notify_priority_changes",
         "Write changes of the effective priority to the pipes.",
@@ -617,7 +654,9 @@ _ELECTION: Final = (
     define.value(
         "virtual_router_id",
         "N",
-        "VRID, the number of the virtual router in adverts, 1 to 255; required.",
+        "VRID, the number of this instance in adverts, 1 to 255; required. Directors that share "
+        "the VIPs have the same number; other instances of that IP version on the network need "
+        "another.",
         readers.integer(1, 255),
     ),
     define.value(
@@ -645,7 +684,11 @@ _ELECTION: Final = (
         default="no",
         bare=True,
     ),
-    define.bare("nopreempt", "Do not replace a master of lower priority."),
+    define.bare(
+        "nopreempt",
+        "Do not replace a master of lower priority, so that the VIPs stay where they are when "
+        "the preferred director returns.",
+    ),
     Keyword(
         "preempt",
         "[BOOL]",
@@ -719,7 +762,8 @@ _NETWORK: Final = (
     define.value(
         "interface",
         "INTERFACE",
-        "Network interface; optional for unicast with a source address.",
+        "Network interface that carries the adverts, by which a master shows that it lives, and "
+        "by default the VIPs; optional for unicast with a source address.",
         vrrp_values.device,
     ),
     define.value(
@@ -781,7 +825,9 @@ _NETWORK: Final = (
     Keyword(
         "use_vmac",
         "[[name] DEVICE] [MAC]",
-        "Create a macvlan device with the virtual MAC address.",
+        "Give the VIPs a MAC address of their own, on a macvlan device (a VMAC). It moves with "
+        "them, so that the neighbours' ARP entries stay right after a fail-over. See "
+        "docs/troubleshooting.md.",
         vrrp_options.vmac,
         max_words=6,
         default="off; named vrrp.VRID",
@@ -815,7 +861,9 @@ _HOLDINGS: Final = (
     ),
     _entries(
         "virtual_ipaddress_excluded",
-        "VIPs that are not part of the adverts; of any address family.",
+        "Further addresses that move with the VIPs, such as the real servers' gateway with NAT. "
+        "They are not part of the adverts, and may be of any address family. See "
+        "docs/guides/nat.md.",
         vrrp_values.address_entry,
     ),
     define.bare("no_virtual_ipaddress", "Allow an instance without VIPs."),
@@ -865,8 +913,16 @@ _GROUP: Final = (
 )
 
 _RESOURCE: Final = (
-    define.command("start_command", "A master runs it until it succeeds; required."),
-    define.command("check_command", "A master runs it regularly; a failure restarts the resource."),
+    define.command(
+        "start_command",
+        "Command that starts the service or claims the address. A master runs it until it "
+        "succeeds; required. See docs/guides/cloud.md.",
+    ),
+    define.command(
+        "check_command",
+        "Command that exits with 0 if the resource works here. A master runs it every "
+        "`interval`; a failure restarts the resource. See docs/guides/cloud.md.",
+    ),
     define.value("check", "NAME", "A `vrrp_check` in place of `check_command`.", readers.name),
     define.command("stop_command", "A director that is not master runs it until it succeeds."),
     define.value(
