@@ -26,6 +26,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs]
 HOSTS = {"21": "near1", "22": "near2", "23": "gateway", "30": "two"}
 """A server's name is the last number of its address."""
 REAL = ("21", "22", "23")
+REQUEST = b"GET / HTTP/1.1\r\n\r\n"
 SOURCE_PORTS = itertools.count(2000)
 """No port comes twice, since IPVS would take it for the old connection."""
 
@@ -41,7 +42,7 @@ class Connection:
         self.server = self.ask()
 
     def ask(self):
-        self.sock.sendall(b"GET / HTTP/1.1\r\n\r\n")
+        self.sock.sendall(REQUEST)
         with http.client.HTTPResponse(self.sock) as response:
             response.begin()
             return json.load(response)["server"]
@@ -200,6 +201,10 @@ def test_sticky_sessions(hosts, tmp_path):
         wait_for_weights(hosts, 80, [own, other])
         assert visit(hosts) == own
         assert visit(hosts, client=8) == other  # it was silent during the failure
+        server = f"real_server 192.0.2.{other} 80 {{"
+        (tmp_path / "file").write_text(text.replace(server, f"{server}\nweight 100"))
+        assert command("reload").returncode == 0
+        assert (visit(hosts), visit(hosts, client=9)) == (own, other)
 
 
 @pytest.mark.parametrize("way", ["mark", "port 0", "group"])
@@ -241,10 +246,14 @@ def test_sticky_sessions_at_a_fail_over(tmp_path):
         assert {client: visit(hosts, 81, client) for client in reversed(hashed)} == hashed
 
 
-def assert_stalls(connection):
-    connection.sock.settimeout(1)
-    with pytest.raises(TimeoutError):
-        connection.ask()
+def assert_stalls(hosts, connection):
+    """Its request has no answer yet when later clients have had theirs."""
+    connection.sock.sendall(REQUEST)
+    for _ in range(10):
+        visit(hosts)
+    connection.sock.setblocking(False)
+    with pytest.raises(BlockingIOError):
+        connection.sock.recv(1)
 
 
 def test_sorry_server(hosts, tmp_path):
@@ -267,7 +276,7 @@ def test_sorry_server(hosts, tmp_path):
         switch(daemon, servers["22"], up=False, services=4)
         expect({80: ["30"], 81: ["30"], 82: ["30"], 83: ["21"]})
         assert kept.ask() == "21"
-        assert_stalls(cut)
+        assert_stalls(hosts, cut)
         states = re.findall(rf"(?m)^tcp {VIP}:8[03] +(\w+)", command("status").stdout)
         assert states == ["SORRY", "WEAK"]
         assert_as_shown("guides/sorry-server", command)
@@ -275,7 +284,7 @@ def test_sorry_server(hosts, tmp_path):
         switch(daemon, servers["22"], up=True, services=4)
         expect({80: ["21", "22"], 81: ["30"], 82: ["21", "22"]})
         assert sorry[0].ask() == "30"
-        assert_stalls(sorry[1])
+        assert_stalls(hosts, sorry[1])
         switch(daemon, servers["23"], up=True, services=4)
         expect({80: REAL, 81: REAL})
         assert command("drain", "192.0.2.23").returncode == 0
