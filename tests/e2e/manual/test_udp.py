@@ -73,6 +73,7 @@ def test_dns_behind_the_vip(tmp_path):
         daemon.wait_for("real_server_down", since=mark, real_server=f"{first}:53")
         (other,) = BOTH - {first}
         wait_until(lambda: DNSMASQ._replace(request=from_5300).ask(hosts["client"]) == other)
+        wait_until(lambda: {ask(send=dns.query.tcp) for _ in range(2)} == {other})
         programs[first].start()
 
         short = "global_defs {\nlvs_timeouts udp 30\n}\n"
