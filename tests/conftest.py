@@ -23,7 +23,7 @@ pytest_plugins = [
 ]
 
 from support.harness.open_checkout import open_checkout  # noqa: E402 - after that registration
-from support.harness.privileges import why_no_namespaces  # noqa: E402
+from support.harness.privileges import why_no_namespaces  # noqa: E402 - the same
 
 open_checkout()
 # A login may usually open 1,024 files, and some tests need more

@@ -23,7 +23,7 @@ case "$1 $2" in
     "floating-ip list") echo "other   lb1"; cat holder ;;
 esac
 """
-"""Stands for the cloud's command line, with the address of another service beside ours."""
+"""Stands for the cloud's command line, which also lists the address of another service."""
 
 
 def script_of(guide):
