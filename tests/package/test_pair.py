@@ -6,15 +6,18 @@ import platform
 import re
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support.manual import page, section
+from support.package.debian_builds import package_of
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS, DebianVm
 from support.package.installed_director import installed_director, set_up_machine, who
-from support.package.vm_pair import SERVICE, is_master, site, visitors
+from support.package.vm_pair import SERVICE, VISIT_INTERVAL, is_master, site, visitors
 from support.pair.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC
+from support.versions import LAST_RELEASE
 
 pytestmark = [
     pytest.mark.package,
@@ -38,6 +41,9 @@ FIREWALLS = {
 DRAINED, OTHER = SERVERS.values()
 CONNECTIONS = 200
 MONITORING = page("guides/prometheus")
+UPGRADE = page("guides/upgrade")
+IS_READY = "lvskeeper status --is-ready --limit 5m"
+assert f"`{IS_READY}`" in UPGRADE
 
 
 def commands(text):
@@ -52,6 +58,12 @@ def disk(release_package, release):
 
 @pytest.fixture
 def pair(disk):
+    with joined(disk) as made:
+        yield made
+
+
+@contextlib.contextmanager
+def joined(disk):
     """Yield the network with its client, and both machines, set up and not started."""
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
         one = network.vm
@@ -195,3 +207,52 @@ def test_the_manual_reboots_both_under_traffic_and_prometheus_scrapes_them(pair,
     network.wait(lambda: '"2"]' in network.client.run([*curl, query], check=False).stdout, "scrape")
     stranger = network.servers_host.run([*curl, "http://192.0.2.2:9650/metrics"], check=False)
     assert stranger.returncode in {52, 56}, "the connection was not closed at once"
+
+
+@contextlib.contextmanager
+def busy_connections(network):
+    """Ask on some open connections in turn. Each must keep its server to the end."""
+    done = threading.Event()
+
+    def ask(connections):
+        servers = [who(connection)["server"] for connection in connections]
+        while not done.wait(VISIT_INTERVAL):
+            assert [who(connection)["server"] for connection in connections] == servers
+
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor() as pool:
+        asking = pool.submit(ask, [stack.enter_context(network.connect(SERVICE)) for _ in range(4)])
+        try:
+            yield
+        finally:
+            done.set()
+        asking.result()
+
+
+def test_an_upgrade_from_the_last_release_and_the_way_back_lose_no_connection(
+    release_package, release
+):
+    packages = {"NEW": release_package, "OLD": package_of(LAST_RELEASE, release)}
+    with joined(disk_with(packages["OLD"], release, PREPARATION)) as (network, *machines):
+        files = {f"/root/lvskeeper_{name}.deb": it.read_bytes() for name, it in packages.items()}
+        on_both(machines, lambda machine: machine.write(files))
+        on_both(machines, start)
+        network.serves()
+        network.wait(lambda: all(on_both(machines, keeps)), "a fail-over would cut connections")
+        with contextlib.ExitStack() as stack:
+            idle = [stack.enter_context(network.connect(SERVICE)) for _ in range(CONNECTIONS)]
+            servers = [who(connection)["server"] for connection in idle]
+            stack.enter_context(busy_connections(network))
+            results = stack.enter_context(visitors(network))
+            for name, package in packages.items():
+                install = re.search(rf"(?m)^    (apt install .*lvskeeper_{name}.deb)$", UPGRADE)[1]
+                version = subprocess.check_output(["dpkg-deb", "-f", package, "Version"], text=True)
+                for machine in sorted(machines, key=is_master):
+                    machine.run(f"cd /root; {install} -y; {IS_READY}")
+                    status = machine.run("lvskeeper status -o wide")
+                    sys.stdout.write(f"{status}{len(results)} new connections so far\n")
+                    assert f"lvskeeper {version.rpartition('+')[0]}, pid " in status
+                assert [who(connection)["server"] for connection in idle] == servers
+                network.wait(lambda: all(on_both(machines, keeps)), "state_sync is not ready")
+                for machine in machines:
+                    assert "PROBLEM" not in machine.run("lvskeeper status")
+    assert set(results) == {DRAINED, OTHER}, [one for one in results if not isinstance(one, str)]
