@@ -1,11 +1,15 @@
 """lvskeeper: high availability for Linux Virtual Server."""
 
+
+def _read(name: str) -> str:
+    with open(f"{__path__[0]}/{name}", "rb") as file:  # noqa: PTH123 - pathlib is slow
+        return file.read().decode().strip()
+
+
 try:
-    # The build writes the VERSION file.
-    with open(f"{__path__[0]}/VERSION", "rb") as _file:  # noqa: PTH123 - pathlib is slow
-        __version__ = _file.read().decode()
+    __version__ = _read("VERSION")  # the build writes it
 except FileNotFoundError:
-    __version__ = "0.1.0+source"
+    __version__ = f"{_read('RELEASE')}+source"
 
 KEEPALIVED_VERSION = f"Keepalived v2.3.4 (lvskeeper-{__version__})"
 """The version line for programs that choose keywords by keepalived's version.

@@ -1,7 +1,9 @@
-"""Print the version of a build: 0.1 and the time of the last commit, such as 0.1.20261227074352.
+"""Print the version of a build. lvskeeper/RELEASE has the number of the last release.
 
-The time is UTC. It rises with the commits, and needs neither tags nor the whole history. The second
-commit of one second gets `.2` after it, and a tree with changes that are not committed `+changed`.
+The commit with the subject `packaging: release 1.0.0` is version 1.0.0. Each later commit adds its
+UTC time, as in 1.0.0.20270131074352, and so sorts between this release and the next. That needs
+neither tags nor the whole history. The second commit of one second gets `.2` after it, and a tree
+with changes that are not committed `+changed`.
 """
 
 import subprocess
@@ -9,27 +11,31 @@ import time
 from pathlib import Path
 from typing import Final
 
-SERIES: Final = "0.1"
 ROOT: Final = Path(__file__).resolve().parent.parent
-ARCHIVED: Final = "$Format:%ct$"
-"""`git archive` writes the time here; see .gitattributes."""
+RELEASE: Final = (ROOT / "lvskeeper/RELEASE").read_text(encoding="ascii").strip()
+ARCHIVED: Final = "$Format:%ct %f$"
+"""`git archive` writes the time here, and the subject as a file name; see .gitattributes."""
 
 
 def version() -> str:
     """Return the version of this tree."""
-    if ARCHIVED.isdigit():
-        return _at(ARCHIVED)
+    if ARCHIVED[0].isdigit():
+        seconds, _, subject = ARCHIVED.partition(" ")
+        return _of_commit(seconds, subject, 1)
     try:
-        seconds = _git("log", "-1", "--format=%ct")
+        seconds, _, subject = _git("log", "-1", "--format=%ct %f").partition(" ")
         number = int(_git("rev-list", "--count", f"--max-age={seconds}", "HEAD"))
         changed = _git("status", "--porcelain", "--untracked-files=no")
     except (OSError, subprocess.CalledProcessError):
-        return f"{SERIES}.0+unknown"
-    return _at(seconds) + (f".{number}" if number > 1 else "") + ("+changed" if changed else "")
+        return f"{RELEASE}+unknown"
+    return _of_commit(seconds, subject, number) + ("+changed" if changed else "")
 
 
-def _at(seconds: str) -> str:
-    return f"{SERIES}.{time.strftime('%Y%m%d%H%M%S', time.gmtime(int(seconds)))}"
+def _of_commit(seconds: str, subject: str, number: int) -> str:
+    if subject == f"packaging-release-{RELEASE}":
+        return RELEASE
+    at = time.strftime("%Y%m%d%H%M%S", time.gmtime(int(seconds)))
+    return f"{RELEASE}.{at}" + (f".{number}" if number > 1 else "")
 
 
 def _git(*words: str) -> str:

@@ -15,6 +15,12 @@ from packaging.version import Version
 
 NOON = 1_798_372_800
 """2026-12-27 12:00 UTC."""
+RISING = [
+    "0.1.0", "0.1.20270104155425.2", "1.0.0", "1.0.0.20261227120000",
+    "1.0.0.20261227120000+changed", "1.0.0.20261227120000.2", "1.0.0.20261227120001", "1.0.1",
+    "1.1.0",
+]  # fmt: skip
+"""Two released versions, and those of later builds."""
 
 
 def git(folder: Path, *words: str, at: int = NOON) -> None:
@@ -31,50 +37,77 @@ def version(tree: Path) -> str:
     return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
 
+def commit_release(clone: Path, number: str, at: int) -> None:
+    (clone / "lvskeeper/RELEASE").write_text(f"{number}\n")
+    git(clone, "add", ".")
+    git(clone, "commit", "-m", f"packaging: release {number}", at=at)
+
+
 @pytest.fixture
 def clone(tmp_path: Path) -> Path:
+    """A repository whose last commit is the release 1.0.0."""
     if shutil.which("git") is None:
         pytest.skip("needs git")
     made = tmp_path / "clone"
-    (made / "packaging").mkdir(parents=True)
-    for name in ("version.py", ".gitattributes"):
-        shutil.copy(ROOT / "packaging" / name, made / "packaging")
+    for name in ("packaging/version.py", "packaging/.gitattributes", "lvskeeper/__init__.py"):
+        (made / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / name, made / name)
     git(made, "init")
-    git(made, "add", ".")
-    git(made, "commit", "-m", "first")
+    commit_release(made, "1.0.0", NOON - 60)
     return made
 
 
-def test_the_version_rises_with_each_commit_for_pip_and_apt(clone: Path) -> None:
-    found = ["0.1.0", version(clone)]
+def test_each_commit_has_its_version(clone: Path) -> None:
+    found = [version(clone)]
+    git(clone, "commit", "--allow-empty", "-m", "packaging: release 1.0.0 with a manual")
+    found.append(version(clone))
     (clone / "packaging/.gitattributes").write_text("")
     found.append(version(clone))
     for at in (NOON, NOON + 1):
         git(clone, "commit", "--all", "--allow-empty", "-m", "next", at=at)
         found.append(version(clone))
-    assert found[1:] == [
-        "0.1.20261227120000", "0.1.20261227120000+changed", "0.1.20261227120000.2",
-        "0.1.20261227120001",
-    ]  # fmt: skip
-    for lower, higher in pairwise(found):
+    for number in ("1.0.1", "1.1.0"):
+        commit_release(clone, number, NOON + 1)
+        found.append(version(clone))
+    assert found == RISING[2:]
+
+
+def test_versions_rise_for_pip() -> None:
+    for lower, higher in pairwise(RISING):
         assert Version(lower) < Version(higher)
-        if shutil.which("dpkg"):
-            subprocess.run(["dpkg", "--compare-versions", lower, "lt", higher], check=True)
 
 
-def test_a_shallow_clone_and_an_archive_have_the_same_version(clone: Path, tmp_path: Path) -> None:
-    git(clone, "commit", "--allow-empty", "-m", "next", at=NOON + 60)
+@pytest.mark.package
+def test_versions_rise_for_apt_and_dnf() -> None:
+    for lower, higher in pairwise(RISING):
+        if "+changed" not in higher:  # for apt, it sorts just before its commit
+            command = ["dpkg", "--compare-versions", f"{lower}+deb12", "lt", f"{higher}+deb12"]
+            subprocess.run(command, check=True)
+        command = ["rpm", "--eval", f"%{{lua:print(rpm.vercmp('{lower}', '{higher}'))}}"]
+        assert subprocess.check_output(command, text=True) == "-1\n"
+
+
+@pytest.mark.parametrize(
+    ("subject", "expected"), [(None, "1.0.0"), ('say "a" or \\', "1.0.0.20261227120000")]
+)
+def test_a_shallow_clone_and_an_archive_have_the_same_version(clone, tmp_path, subject, expected):
+    if subject:
+        git(clone, "commit", "--allow-empty", "-m", subject)
     git(tmp_path, "clone", "--depth=1", f"file://{clone}", "shallow")
     git(clone, "archive", "--prefix=archive/", f"--output={tmp_path}/all.tar", "HEAD")
     subprocess.run(["tar", "-xf", "all.tar"], cwd=tmp_path, check=True)
-    assert {version(tmp_path / name) for name in ("clone", "shallow", "archive")} == {
-        "0.1.20261227120100"
-    }
+    assert {version(tmp_path / name) for name in ("clone", "shallow", "archive")} == {expected}
 
 
 def test_a_copy_inside_another_repository_does_not_take_its_version(clone: Path) -> None:
-    shutil.copytree(clone / "packaging", clone / "vendor/packaging")
-    assert version(clone / "vendor") == "0.1.0+unknown"
+    for folder in ("packaging", "lvskeeper"):
+        shutil.copytree(clone / folder, clone / "vendor" / folder)
+    assert version(clone / "vendor") == "1.0.0+unknown"
+
+
+def test_a_tree_that_was_not_built_names_the_last_release(clone: Path) -> None:
+    command = [sys.executable, "-c", "import lvskeeper; print(lvskeeper.__version__)"]
+    assert subprocess.check_output(command, cwd=clone, text=True) == "1.0.0+source\n"
 
 
 def test_without_clang_the_packages_are_named_and_no_old_object_stays(tmp_path: Path) -> None:

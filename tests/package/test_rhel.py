@@ -127,7 +127,7 @@ def test_the_drop_in_takes_over_outlives_upgrades_and_goes_back(machine):
     assert "is needed by" in rpm(machine, "-i lvskeeper-keepalived-*.rpm", check=False).stdout
 
     file.write_text(PLAIN + WITHOUT_LOCAL_ADDRESSES)
-    refused = rpm(machine, "-i lvskeeper-0*.rpm lvskeeper-keepalived-*.rpm", check=False)
+    refused = rpm(machine, "-i lvskeeper-[0-9]*.rpm lvskeeper-keepalived-*.rpm", check=False)
     assert refused.returncode
     assert "nothing was changed" in refused.stdout
     assert serving(machine) == "keepalived"
@@ -136,7 +136,7 @@ def test_the_drop_in_takes_over_outlives_upgrades_and_goes_back(machine):
     for words in (
         "-i lvskeeper-keepalived-*.rpm",
         "-U /root/keepalived-2.rpm",
-        "--reinstall lvskeeper-0*.rpm lvskeeper-keepalived-*.rpm",
+        "--reinstall lvskeeper-[0-9]*.rpm lvskeeper-keepalived-*.rpm",
     ):
         assert not re.search("warning:|error:", rpm(machine, words).stdout)
         assert serving(machine) == "lvskeeper"

@@ -80,7 +80,7 @@ def built(spec: Path, source: Path, folder: Path) -> Path:
         check=False, capture_output=True, text=True,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-3000:]
-    (made,) = (folder / "RPMS").glob("*/lvskeeper-0*.rpm")
+    (made,) = (folder / "RPMS").glob("*/lvskeeper-[0-9]*.rpm")
     return made
 
 

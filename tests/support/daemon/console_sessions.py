@@ -25,7 +25,7 @@ _VARYING: Final = (
     (r"\b\d+(?:\.\d+)? (?:ms|s|min|h|d)\b(?: \d+ (?:s|min|h)\b)?", "AGE"),
     (r"(; by \S+) AGE ago", r"\1"),  # an order that is younger than a second has no age
     (r"\bpid \d+", "PID"),
-    (r"\blvskeeper \d+\.\d+\.[\w.+]+(?: on [^ ,]+)?", "VERSION"),
+    (r"\blvskeeper \d+\.[\w.+]+(?: on [^ ,]+)?", "VERSION"),
     (r"^On \S+:$", "HOST"),
     (r"^\S+(?=: .*; (?:no|\d+) problems?$)", "HOST"),
 )
