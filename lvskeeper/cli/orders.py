@@ -270,7 +270,9 @@ def _say_where(client: Client, answer: OverridesView, *, quiet: bool) -> int:
     if answer.shared is False:
         notes.append(f"{here}; `share_orders` in the block `cluster` brings orders to all nodes")
     elif answer.shared is None and _has_vrrp(client):
-        notes.append(f"{here}: repeat it on the other one, or let `lvskeeper pair` join the two")
+        notes.append(
+            f"{here}. If it has a peer, repeat it there, or let `lvskeeper pair` join the two"
+        )
     for note in notes:
         print(f"lvskeeper: {note}", file=sys.stderr)
     return status

@@ -180,7 +180,7 @@ def test_without_the_block_it_names_the_command_and_the_order_outlives_a_reboot(
     one.daemon.start()
     done = one.command("drain", FIRST)
     assert done.returncode == 0
-    assert "this holds on this director only: repeat it on the other one" in done.stderr
+    assert "this holds on this director only. If it has a peer, repeat it there" in done.stderr
     one.shut_down()
     one.daemon.start()
     assert one.weights() == {22: 1}
