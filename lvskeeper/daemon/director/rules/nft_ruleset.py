@@ -117,12 +117,18 @@ class NftRuleset:
 
     async def _adjust_to_floods(self, nft: Nft) -> None:
         old, in_flood = self.cookies, bool(self._floods.flooded or self._floods.devices)
-        # If another program may have changed the table, leave it to check_drift().
-        if in_flood is old.in_flood or nft.generation() != self._known_generation:
+        # If another program may have changed the table, the removal of the chains waits for
+        # check_drift(). Their addition cannot wait: clients hang without them.
+        if in_flood is old.in_flood or (
+            old.in_flood and nft.generation() != self._known_generation
+        ):
             return
         new = replace(old, in_flood=in_flood)
         if text := await asyncio.to_thread(chain_changes, old, new):
-            self._known_generation = await nft.apply(text)
+            is_known = nft.generation() == self._known_generation
+            generation = await nft.apply(text)
+            if is_known:
+                self._known_generation = generation
         self._current = replace(self._current, cookies=new)
 
     async def answered(self) -> Counter[ServiceKey]:

@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import re
 import socket
+import time
 from collections.abc import AsyncIterator, Iterator
 from ipaddress import ip_address
 from pathlib import Path
@@ -30,7 +31,7 @@ from support.waiting import LIMIT
 
 from lvskeeper.core.fullnat.nft_parts import FLOOD_TIMEOUT
 from lvskeeper.core.ipvs.dialect import MAINLINE
-from lvskeeper.daemon.director.rules import service_cookies, xdp_answers
+from lvskeeper.daemon.director.rules import nft_ruleset, service_cookies, xdp_answers
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import inside
@@ -146,6 +147,24 @@ async def test_only_a_flooded_service_gets_cookies(lab: Laboratory, tmp_path: Pa
         lab.director.run(["nft", "add", "table", "inet", "other"])
         await here.director._reconciler.nft_ruleset.check_drift()
         assert not here.named("ruleset_repaired")
+
+
+async def test_a_flood_gets_its_chains_beside_the_transactions_of_another_program(
+    lab: Laboratory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with running(lab, tmp_path, text()) as here:
+        ruleset = here.director._reconciler.nft_ruleset
+        # After one more comparison of its table, the director postpones the next for good.
+        monkeypatch.setattr(nft_ruleset, "LISTING_SHARE", 1e-9)
+        lab.director.run(["nft", "add", "table", "inet", "other"])
+        await here.until(lambda: ruleset._next_listing > time.monotonic() + LIMIT)
+        lab.director.run(["nft", "delete", "chain", "inet", "lvskeeper", "cookie_out"])
+        burst(lab, VIP4)
+        await here.until(lambda: here.named("syn_cookies_on"))
+        assert "cookie_stale" in chains(lab)
+        ruleset._next_listing = 0.0
+        await ruleset.check_drift()
+        assert "cookie_out" in chains(lab), "its own transaction hides no change of the other"
 
 
 @pytest.mark.parametrize("how", ["reload", "restart", "flush"])
