@@ -79,7 +79,8 @@ class Pair:
             # A session begins slowly, and `fast` does not show the first seconds without a session
             bfd = Client(self.site.peer.run_dir).snapshot().bfd
             results &= bfd is not None and any(
-                one.state == "UP" and (one.detection or inf) < INTERVAL for one in bfd.sessions
+                one.state == "UP" and (one.detection or inf) / one.multiplier < 2 * BFD_INTERVAL
+                for one in bfd.sessions
             )
         return view.state == "BACKUP" and bool(view.master) and results and view.fast is not False
 
@@ -199,9 +200,15 @@ def a_fault_on_one_and_on_both(folder: Path) -> None:
         assert it.script("here", "there")["during"] == []
 
 
-def fast_failover_and_a_crash(folder: Path) -> None:
+def fast_failover_and_a_lost_link(folder: Path) -> None:
     with pair(folder, 0, "fast_failover 100") as it:
         assert it.link(Cause.NO_BFD, 3 * BFD_INTERVAL)["outage"] < 2 * INTERVAL
+
+
+def fast_failover_and_a_crash(folder: Path) -> None:
+    # BFD falls silent when the router dies. With three packets, its time-out would race with the
+    # resignation that the next router sends, and either may rightly win.
+    with pair(folder, 0, "fast_failover 100 30") as it:
         daemon = it.site.daemon
         crash = "the VRRP process of here dies"
         it.compare(
@@ -217,5 +224,6 @@ def different_vrids(folder: Path) -> None:
 
 ends, test_story = side_by_side([
     a_good_pair, a_weight_that_is_too_small, nopreempt, the_priority_255,
-    a_fault_on_one_and_on_both, fast_failover_and_a_crash, different_vrids,
+    a_fault_on_one_and_on_both, fast_failover_and_a_lost_link, fast_failover_and_a_crash,
+    different_vrids,
 ])  # fmt: skip
