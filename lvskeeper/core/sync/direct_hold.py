@@ -27,7 +27,7 @@ def render(services: Collection[ServiceKey]) -> str:
         if keys:
             elements = ", ".join(f"{format_address(key.address)} . {key.port}" for key in keys)
             rules.append(
-                f"meta nfproto @{SWITCH} {name} daddr . tcp dport {{ {elements} }} "
+                f"{name} daddr . tcp dport {{ {elements} }} "
                 f"tcp flags & (syn | ack) != syn counter name {CLIENTS_COUNTER} drop"
             )
     if not rules:
@@ -36,8 +36,12 @@ def render(services: Collection[ServiceKey]) -> str:
         f"table {FAMILY} {numbered(TABLE)} {{",
         f"counter {CLIENTS_COUNTER} {{ }}",
         CONTAINERS[SWITCH].declaration(),
-        f"chain input {{ type filter hook input priority {PRIORITY};",
+        "chain held {",
         *rules,
+        "}",
+        f"chain input {{ type filter hook input priority {PRIORITY};",
+        # In one rule, nft 1.1 refuses a match of an address after this lookup of the family.
+        f"meta nfproto @{SWITCH} jump held",
         "}",
         "}\n",
     )
