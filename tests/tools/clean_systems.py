@@ -20,6 +20,7 @@ IN_A_VM: Final = ".venv/bin/python -m lvskeeper.lab run --memory 8000 -- env PYT
 COMMANDS: Final = {
     "demo": "make demo",
     "test": "make test",
+    "claims": "make ready-test && tests/tools/test.sh claims",
     "integration": "make integration",
     "packages": "make release PART=packages,upgrades,installed,pair,examples",
     "bench": "make bench",
@@ -28,7 +29,9 @@ COMMANDS: Final = {
     "with-ipvs": f"make ready-test && {IN_A_VM} .venv/bin/python -m support.kernel.users_machine"
     " make demo ready-test",
 }
-OF_THE_README: Final = ("demo", "test")
+ALL: Final = [target for target in COMMANDS if target != "claims"]
+"""The target `test` includes `claims`."""
+OF_THE_README: Final = ("demo", "test", "claims")
 """They run without the public files."""
 
 
@@ -58,7 +61,7 @@ def main() -> int:
         print(f"clean_systems: {', '.join(sorted(unknown))}: use {known}", file=sys.stderr)
         return 2
     releases = [release for release in RELEASES if release in words] or RELEASES
-    targets = [target for target in COMMANDS if target in words] or list(COMMANDS)
+    targets = [target for target in COMMANDS if target in words] or ALL
     results = [result for release in releases for result in run(release, targets)]
     print("\n== in clean machines", *(line for _, line in results), sep="\n")
     return 0 if all(passed for passed, _ in results) else 1

@@ -1,0 +1,15 @@
+"""The README's claims with the programs, the Python and the kernel of the newest Debian.
+
+All other tests use those of this machine. But each version of nft refuses other rules.
+"""
+
+import pytest
+from support.package.debian_vm import TEST_SECONDS
+from tools.clean_systems import RELEASES, run
+
+pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
+
+
+def test_the_claims_hold_in_a_clean_system():
+    ((has_passed, summary),) = run(RELEASES[-1], ["claims"])
+    assert has_passed, summary
