@@ -716,6 +716,14 @@ def test_the_command_reports_all_and_ends_with_a_status(here: Namespace, tmp_pat
     ]
 
 
+def test_the_empty_file_of_the_package_is_named(here: Namespace, tmp_path: Path) -> None:
+    file = ROOT / "packaging/lvskeeper.conf"
+    _, lines = doctor(here, "-f", str(file), "--listen", "0", "--run-dir", str(tmp_path))
+    assert [line["text"] for line in lines if line["topic"] == "files"] == [
+        f"{file} has no virtual server or VRRP instance: only the machine is examined"
+    ]
+
+
 def test_a_refused_file_is_shown(tmp_path: Path) -> None:
     file = tmp_path / "bad.conf"
     file.write_text("vrrp_instance x {\n}\n")

@@ -121,7 +121,7 @@ def _needs(
 
     If IPVS has a network namespace of its own, its needs come separately, with that namespace.
     """
-    from lvskeeper.doctor.findings import Needs
+    from lvskeeper.doctor.findings import Needs, note
 
     if not (named or _exists(Path(args.file))):
         return [(Needs(), None)]
@@ -160,6 +160,9 @@ def _needs(
         bfd = msgspec.json.decode(loaded.bfd, type=BfdSpec)
     snmp = msgspec.json.decode(loaded.snmp, type=SnmpSpec | None)
     empty = not director.virtual_servers and router is None and bfd is None
+    if empty:
+        text = f"{args.file} has no virtual server or VRRP instance: only the machine is examined"
+        of_file += (note("files", text),)
     here = director if namespaces.ipvs is None else DirectorSpec()
     needs = Needs() if empty and namespaces.ipvs is None else needs_of(here, router, bfd)
     own_packets, apart = loaded.own_packets + loaded.sync_packets, []
