@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from support.keepalived.program import keepalived_version
 from support.paths import ROOT
 
 from lvskeeper.config.keywords.table import COMMANDS
@@ -31,6 +32,8 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.cold,
     pytest.mark.skipif(KEEPALIVED is None, reason="keepalived is not installed"),
+    # 2.3 splits commands by other rules, and itself refuses many of these
+    pytest.mark.skipif(keepalived_version() > (2, 2, 7), reason="needs keepalived 2.2.7"),
 ]
 
 

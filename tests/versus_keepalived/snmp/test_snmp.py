@@ -5,12 +5,19 @@ import socket
 from collections import Counter
 
 import pytest
+from support.keepalived.program import keepalived_version
 from support.observe.snmp_site import needs_snmpd, snmp_site
 from support.waiting import wait_until
 
 from lvskeeper.lab.netns import inside
 
-pytestmark = [pytest.mark.integration, pytest.mark.root, needs_snmpd]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.root,
+    needs_snmpd,
+    # lvskeeper does not serve the objects of later versions (limit M16)
+    pytest.mark.skipif(keepalived_version() > (2, 2, 7), reason="needs keepalived 2.2.7"),
+]
 
 VRRP = """
 global_defs {
