@@ -109,7 +109,7 @@ def set_up_direct(host):
     shell(host, block(page("guides/dr"), "sysctl"))
     commands = block(page("guides/dr"), "networkctl").replace("networkctl reload", "")
     prepare = (
-        "mount -t tmpfs run /run; mkdir -p /run/systemd/netif /etc/systemd/network\n"
+        "mount -t tmpfs run /run; mkdir -p /run/systemd /etc/systemd/network\n"
         "mount -t tmpfs network /etc/systemd/network; mount -o remount,bind,ro /sys\n"
     )
     run = "timeout 8 /lib/systemd/systemd-networkd 2>/dev/null || true"
