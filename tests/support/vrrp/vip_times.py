@@ -24,7 +24,9 @@ class VipTimes:
 
     def __enter__(self) -> Self:
         for number, host in enumerate(self._hosts):
-            monitor = host.popen(["ip", "-ts", "-o", "monitor", "address"], stdout=subprocess.PIPE)
+            # ip stamps a change when it reads it, so it must run before the directors do.
+            command = ["chrt", "--fifo", "99", "ip", "-ts", "-o", "monitor", "address"]
+            monitor = host.popen(command, stdout=subprocess.PIPE)
             thread = threading.Thread(target=self._read, args=(number, monitor), daemon=True)
             thread.start()
             self._monitors.append(monitor)
