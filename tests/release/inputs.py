@@ -30,6 +30,8 @@ _MANUAL = "tests/support/manual.py"
 _ALL_PAGES = frozenset({"written_pages", "DOCS"})
 """Who imports one of these from the manual's module may read any page."""
 _PAGE = re.compile(r"(docs/.*|tests/README|[^/]*)\.md")
+_CITATION = re.compile(r"\([\w/]+\.md, ")
+"""In a message, as in "(tests/README.md, Rules for tests)". Only people follow it."""
 _ENTRY = re.compile(r"test_.*\.py|conftest\.py|__(init|main)__\.py")
 _NOT_PROSE = re.compile(rb"(?ms)^ *```.*?^ *```|^(?:    |\t|#|\|)[^\n]*")
 
@@ -121,7 +123,7 @@ class Inputs:
 
     def _pages_named_by(self, used: set[str]) -> Iterator[str]:
         found = [self._references[name] for name in used - {_MANUAL} if name in self._references]
-        strings = "".join(references.strings for references in found)
+        strings = _CITATION.sub("", "".join(references.strings for references in found))
         reads_all = "*.md" in strings or any(_ALL_PAGES & it.imported for it in found)
         for page in self._pages:
             name = page.removeprefix("docs/")

@@ -15,6 +15,7 @@ TEXT = page("guides/own")
 COMMAND = ["python", "-m", "tool"], "python -m other.started"
 PROGRAM = "from support import inner; print(1)"
 FILE = ROOT / "tests/other/script.py", "table.csv"
+MESSAGE = "do not sleep (tests/README.md, Rules for tests)"
 """
 PAGE = """\
 # Title
