@@ -16,7 +16,7 @@ cp "$here/copyright" "$doc/copyright"
 gzip -9n >"$doc/changelog.gz" <<END
 $name ($version) unstable; urgency=medium
 
-  * Built from the source; `git log` there lists the changes.
+  * Built from the source, whose history lists the changes.
 
  -- $maintainer  $(date -uR)
 END
