@@ -1,6 +1,6 @@
 """The README's claims with the programs, the Python and the kernel of the newest Debian.
 
-All other tests use those of this machine. But each version of nft refuses other rules.
+A newer nft can refuse a rule that the one of this machine accepts.
 """
 
 import pytest
