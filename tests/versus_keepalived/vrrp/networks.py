@@ -126,7 +126,7 @@ class Director:
 
 
 def _as_keepalived(line: str) -> str:
-    """Return what a line of lvskeeper's log says of states and priorities."""
+    """Return what a line of lvskeeper's log says of states, priorities and BFD."""
     event = json.loads(line) if line.startswith("{") else {}
     name = event.get("instance")
     match event.get("event"):
@@ -135,6 +135,8 @@ def _as_keepalived(line: str) -> str:
         case "vrrp_state_changed":
             priority = f"({name}) Changing effective priority from 0 to {event['priority']}"
             return f"{priority}\n({name}) Entering {event['new']} STATE ({event['cause']})\n"
+        case str(kind) if kind.startswith("bfd_"):
+            return f"{line}\n"  # only for the reader of a difference
         case _:
             return ""
 
