@@ -82,12 +82,12 @@ def _dnsmasq(file, address, *, wrong):
     return ["dnsmasq", "--no-daemon", "--no-resolv", "--no-hosts", "-C", str(file)]
 
 
-def _get(address, port):
+def _get(address, port, *, tls=False):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with (
         socket.create_connection((address, port), 1) as plain,
-        context.wrap_socket(plain) if port == 6443 else plain as connection,
+        context.wrap_socket(plain) if tls else plain as connection,
     ):
         connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
         with connection.makefile() as reader:
@@ -120,7 +120,7 @@ class Recipe(NamedTuple):
 RECIPES = {
     "haproxy": Recipe(2, 80, _haproxy, _get, "status 503"),
     "dns": Recipe(2, 53, _unbound, resolve, "the answer has no record"),
-    "api": Recipe(3, 6443, _nginx, _get, "status 500"),
+    "api": Recipe(3, 6443, _nginx, partial(_get, tls=True), "status 500"),
 }
 DNSMASQ = RECIPES["dns"]._replace(command=_dnsmasq, wrong_answer="REFUSED")
 ROLE_SERVER = Recipe(2, 8008, partial(_haproxy, port=8008, path="/primary"), _get, "status 503")
