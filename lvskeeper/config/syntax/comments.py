@@ -68,8 +68,8 @@ def _of_yaml(source: Source) -> Iterator[Comment]:
     taken: dict[int, list[tuple[int, int]]] = {}
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     for token in yaml.scan(with_plain_blanks(source.text), Loader=loader):
-        if isinstance(token, yaml.ScalarToken):
-            first, last = token.start_mark, token.end_mark
+        first, last = token.start_mark, token.end_mark
+        if isinstance(token, yaml.ScalarToken) and first and last:
             for row in range(first.line, last.line + 1):
                 start = first.column if row == first.line else 0
                 end = last.column if row == last.line else len(source.text)

@@ -309,9 +309,7 @@ def _is_text(word: str, *, flag: bool) -> bool:
         return False
     if word in _FLAGS:
         return flag
-    # The stubs of PyYAML have no types for this method
-    tag: str = _RESOLVER.resolve(yaml.ScalarNode, word, (True, False))  # type: ignore[no-untyped-call]
-    return tag == _STRING
+    return _RESOLVER.resolve(yaml.ScalarNode, word, (True, False)) == _STRING
 
 
 def _quoted(word: str) -> str:
