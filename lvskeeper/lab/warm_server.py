@@ -24,7 +24,16 @@ from typing import Any, Final, NoReturn
 
 from lvskeeper.kernel.bpf.toa_server import root_cgroup
 from lvskeeper.lab import warm
-from lvskeeper.lab.syscalls import CLONE_NEWNS, MS_REC, MS_SLAVE, mount, setns, umount, unshare
+from lvskeeper.lab.syscalls import (
+    CLONE_NEWNS,
+    MS_REC,
+    MS_SLAVE,
+    mount,
+    pidfd_open,
+    setns,
+    umount,
+    unshare,
+)
 
 PRELOADED: Final = (
     "cli.entry", "cli.main", "cli.commands.run", "config.load", "daemon.compile.director",
@@ -73,7 +82,7 @@ def serving() -> Iterator[None]:
         with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
             listener.bind(str(path))
             listener.listen()
-            owner = os.pidfd_open(os.getpid())
+            owner = pidfd_open(os.getpid())
             if os.fork() == 0:
                 _serve(listener, owner)
             os.close(owner)

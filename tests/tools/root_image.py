@@ -72,8 +72,9 @@ def files(purposes: Sequence[str]) -> list[str]:
     for folder in ("/usr/bin", "/usr/sbin"):
         links = (link for link in Path(folder).iterdir() if link.is_symlink())
         listed += [str(link) for link in links if link.readlink().match("/etc/alternatives/*")]
-    # The standard library's bytecode is in no package either
-    trees = (sysconfig.get_path("stdlib"), *GENERATED_TREES, sys.prefix)
+    # The standard library's bytecode is in no package either, nor is a Python outside /usr
+    python = sysconfig.get_path("stdlib") if sys.base_prefix == "/usr" else sys.base_prefix
+    trees = (python, *GENERATED_TREES, sys.prefix)
     return _with_checkout(listed, trees, find_kernel_image())
 
 

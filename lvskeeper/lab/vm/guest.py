@@ -18,6 +18,7 @@ import struct
 import subprocess
 import sys
 import termios
+import threading
 import time
 from collections.abc import Mapping
 from enum import IntEnum
@@ -105,10 +106,22 @@ def open_streams(request: Mapping[str, Any]) -> tuple[dict[int, Kind], int, int]
     return {own_end: Kind.STDOUT, own_stderr: Kind.STDERR}, command_end, command_stderr
 
 
+def exit_descriptor(child: subprocess.Popen[bytes]) -> int:
+    """Return a pipe that closes when *child* has ended; not every Python has ``os.pidfd_open``."""
+    reader, writer = os.pipe()
+
+    def close_at_exit() -> None:
+        child.wait()
+        os.close(writer)
+
+    threading.Thread(target=close_at_exit, daemon=True).start()
+    return reader
+
+
 def pump(port: int, streams: dict[int, Kind], child: subprocess.Popen[bytes]) -> None:
     """Forward the output until the command has ended and its output is complete."""
     poll = select.poll()
-    ended = os.pidfd_open(child.pid)
+    ended = exit_descriptor(child)
     for descriptor in (ended, *streams):
         poll.register(descriptor, select.POLLIN)
     poll.register(port, 0)
