@@ -2,7 +2,8 @@
 # (packaging/bootstrap.sh), which is quick where nothing is missing.
 
 SUDO := $(shell [ "$$(id -u)" = 0 ] || command -v sudo)
-PYTHON := .venv/bin/python
+# Not PYTHON, in which the user names a Python for packaging/python.sh
+VENV_PYTHON := .venv/bin/python
 # sudo drops the variables that the laboratory and the tests read
 KEPT := $(foreach name,$(filter CI LVSKEEPER_% PYTEST_ADDOPTS,$(.VARIABLES)),$(name)="$$$(name)")
 AS_ROOT := $(SUDO) env $(KEPT)
@@ -29,36 +30,36 @@ integration: ready-integration ### after a change of the daemon: real clocks, ot
 	@$(AS_ROOT) tests/tools/test.sh integration
 
 release: ready-release ### before a release: all that CI does not run, unless it has passed with the same inputs (hours)
-	@exec $(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m release $(PART) $(PARTS) \
+	@exec $(AS_ROOT) PYTHONPATH=tests $(VENV_PYTHON) -m release $(PART) $(PARTS) \
 		$(STRETCH:%=--stretch=%) $(SIZE:%=--size=%) $(SEED:%=--seed=%)
 
 demo: ready-demo ## watch a director, then a pair: failures, repairs, fail-overs (3 to 4 minutes in a VM)
 	@$(AS_ROOT) .venv/bin/lvskeeper demo
 
 docs: ready-docs ## build the manual as a site with search, which needs no network: dist/site/index.html
-	@rm -rf dist/site && $(PYTHON) tests/tools/manual_site.py dist/site && echo dist/site/index.html
+	@rm -rf dist/site && $(VENV_PYTHON) tests/tools/manual_site.py dist/site && echo dist/site/index.html
 
 lint: ready-quick ## ruff, mypy, import-linter
 	@tests/tools/lint.sh
 
 bench: ready-integration ## print CPU time and memory of the whole daemon, beside keepalived (6 minutes)
-	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench $(PARTS)
+	@$(AS_ROOT) PYTHONPATH=tests $(VENV_PYTHON) -m bench $(PARTS)
 
 bench-long: ready-integration ## print fail-over times, and the kernel's part in a VM (3 hours)
-	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m bench long
+	@$(AS_ROOT) PYTHONPATH=tests $(VENV_PYTHON) -m bench long
 
 kernels: ready-servers ## repeat the tests that need ip_vs on the oldest and newest Debian kernel (several hours)
 	@$(AS_ROOT) tests/tools/test.sh kernels
 
 soak: ready-integration ## repeat the soak test of fast_path for 2 hours
-	@$(PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
-		$(PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/fullnat/test_fast_path_soak.py
+	@$(VENV_PYTHON) -m lvskeeper.lab run --memory 3000 --timeout 9000 -- env LVSKEEPER_SOAK=7200 \
+		$(VENV_PYTHON) -m pytest -p no:cacheprovider -s tests/e2e/fullnat/test_fast_path_soak.py
 
 boots: ready-test ## boot the laboratory's VM 20 times and check each
-	@$(PYTHON) tests/lab/boots.py 20
+	@$(VENV_PYTHON) tests/lab/boots.py 20
 
 clean-systems: ready-release ## repeat CI, the package tests and bench in clean Debian 12 and 13 (plan two days)
-	@$(AS_ROOT) PYTHONPATH=tests $(PYTHON) -m tools.clean_systems
+	@$(AS_ROOT) PYTHONPATH=tests $(VENV_PYTHON) -m tools.clean_systems
 
 lock: ## pin the newest Python packages for lint, tests and builds
 	@tests/tools/lock.sh

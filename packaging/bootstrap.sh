@@ -135,7 +135,8 @@ virtual_environment() {
     [ "$purpose" = demo ] || extra=dev
     stamp=.venv/.lvskeeper-$extra
     # A moved or copied checkout brings an environment that names its old place
-    if ! [ "$(.venv/bin/python -c 'import sys; print(sys.prefix)' 2>/dev/null)" = "$PWD/.venv" ]; then
+    if [ "$(.venv/bin/python -c 'import sys; print(sys.prefix)' 2>/dev/null)" != "$PWD/.venv" ] ||
+        [ "$(.venv/bin/python -VV)" != "$("$python" -VV)" ]; then
         "$python" -c 'import ensurepip' 2>/dev/null ||
             fail "$python cannot make a virtual environment" "apt install ${python##*/}-venv"
         say "making the virtual environment .venv with $python"

@@ -135,6 +135,12 @@ def test_make_test_sets_each_variable_that_make_quick_sets() -> None:
     assert set() < variables("quick.sh") <= variables("test.sh")
 
 
+def test_make_passes_the_chosen_python_to_its_scripts():
+    command = ["make", "--silent", "--eval", "chosen: ; @echo $$PYTHON", "chosen"]
+    settings = {"PYTHON": "python3.15", "PATH": os.defpath}
+    assert subprocess.check_output(command, cwd=ROOT, env=settings, text=True) == "python3.15\n"
+
+
 @pytest.mark.parametrize(
     ("system", "command"),
     [
