@@ -1,4 +1,4 @@
-"""The system calls that some supported Pythons lack. Each raises ``OSError`` if it fails."""
+"""The system calls for namespaces that Python 3.11 lacks. Each raises ``OSError`` if it fails."""
 
 import ctypes
 import os
@@ -13,8 +13,6 @@ MS_REC: Final = 0x4000
 MS_SLAVE: Final = 0x80000
 """include/uapi/linux/mount.h"""
 MNT_DETACH: Final = 2
-_PIDFD_OPEN: Final = 434
-"""include/uapi/asm-generic/unistd.h; x86-64 and 32-bit ARM have the same number."""
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 
@@ -40,17 +38,7 @@ def umount(target: str) -> None:
     _check(f"umount {target}", _LIBC.umount2(target.encode(), MNT_DETACH))
 
 
-def pidfd_open(pid: int) -> int:
-    """Return a descriptor that is readable once the process *pid* has ended.
-
-    A Python that was built for old kernels, as that of conda-forge, has no ``os.pidfd_open``.
-    """
-    descriptor: int = _LIBC.syscall(_PIDFD_OPEN, pid, 0)
-    _check("pidfd_open", descriptor)
-    return descriptor
-
-
 def _check(call: str, result: int) -> None:
-    if result < 0:
+    if result:
         number = ctypes.get_errno()
         raise OSError(number, f"{call}: {os.strerror(number)}")

@@ -23,17 +23,9 @@ from pathlib import Path
 from typing import Any, Final, NoReturn
 
 from lvskeeper.kernel.bpf.toa_server import root_cgroup
+from lvskeeper.kernel.system.older_kernels import pidfd_open
 from lvskeeper.lab import warm
-from lvskeeper.lab.syscalls import (
-    CLONE_NEWNS,
-    MS_REC,
-    MS_SLAVE,
-    mount,
-    pidfd_open,
-    setns,
-    umount,
-    unshare,
-)
+from lvskeeper.lab.syscalls import CLONE_NEWNS, MS_REC, MS_SLAVE, mount, setns, umount, unshare
 
 PRELOADED: Final = (
     "cli.entry", "cli.main", "cli.commands.run", "config.load", "daemon.compile.director",

@@ -35,6 +35,7 @@ from lvskeeper.daemon.specs.bfd import BfdSpec
 from lvskeeper.daemon.specs.common import ProcessClass
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.errors import ExitStatus
+from lvskeeper.kernel.system.older_kernels import pidfd_open
 from lvskeeper.kernel.system.scheduling import set_scheduling
 from lvskeeper.observe.events.vrrp import SchedulingFailed
 from lvskeeper.observe.logs.render import Emit
@@ -168,10 +169,10 @@ class BfdRole:
         if pid is None:
             return
         try:
-            self._router_exit = os.pidfd_open(pid)
+            self._router_exit = pidfd_open(pid)
         except ProcessLookupError:
             self._driver.drop_vrrp()
-        except (AttributeError, OSError):
+        except OSError:
             # Before Linux 5.3 only a parent can wait for a process. Backups then notice a dead
             # router by its missing adverts.
             return

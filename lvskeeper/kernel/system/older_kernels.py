@@ -18,6 +18,26 @@ _UNKNOWN: Final = frozenset({errno.ENOSYS, errno.EPERM})
 older container runtimes.
 """
 
+_PIDFD_OPEN: Final = 434
+"""include/uapi/asm-generic/unistd.h; x86-64 and 32-bit ARM have the same number."""
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a descriptor that is readable once the process *pid* has ended. Raises ``OSError``.
+
+    A Python that was built for older kernels, as that of conda-forge, lacks this system call even
+    where the kernel has it.
+    """
+    if hasattr(os, "pidfd_open"):
+        return os.pidfd_open(pid)
+    import ctypes
+
+    descriptor: int = ctypes.CDLL(None, use_errno=True).syscall(_PIDFD_OPEN, pid, 0)
+    if descriptor < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
+    return descriptor
+
 
 def open_exit_descriptor(pid: int) -> int:
     """Return a descriptor that is readable once the child *pid* has ended; the caller closes it.
@@ -25,9 +45,7 @@ def open_exit_descriptor(pid: int) -> int:
     Before Linux 5.3 a thread waits for the child. Raises ``OSError``.
     """
     try:
-        return os.pidfd_open(pid)
-    except AttributeError:  # Python was built for an older kernel
-        pass
+        return pidfd_open(pid)
     except OSError as error:
         if error.errno not in _UNKNOWN:
             raise
@@ -57,7 +75,7 @@ def open_memory_file(name: str) -> int:
     """
     try:
         return os.memfd_create(name)
-    except AttributeError:
+    except AttributeError:  # Python was built for an older kernel
         pass
     except OSError as error:
         if error.errno not in _UNKNOWN:
@@ -65,6 +83,8 @@ def open_memory_file(name: str) -> int:
     import tempfile
 
     with tempfile.TemporaryFile() as file:
+        # As with a memory file, a script of another user can then open it as /dev/stdin.
+        os.fchmod(file.fileno(), 0o666)
         return os.dup(file.fileno())
 
 

@@ -12,9 +12,6 @@ from lvskeeper.daemon.ipc.bfd import MasterAddress, MasterWatch, VrrpSessions
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 
-@pytest.mark.skipif(
-    not hasattr(os, "pidfd_open"), reason="this Python was built without os.pidfd_open"
-)
 @pytest.mark.parametrize(
     ("own", "peer"), [(HERE4, THERE4), (HERE_LINK, THERE_LINK)], ids=["IPv4", "IPv6"]
 )

@@ -1,7 +1,9 @@
 """The ways for kernels that lack something, on a kernel that is made to lack it."""
 
+import os
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
 from support.kernel import old_kernel
@@ -49,6 +51,7 @@ file = older.open_memory_file("input")
 assert os.write(file, b"text") == 4
 assert os.pread(file, 9, 0) == b"text"
 assert "(deleted)" in os.readlink(f"/proc/self/fd/{file}")
+assert os.fstat(file).st_mode & 0o666 == 0o666  # for scripts of other users
 
 before, uptime, after = (
     older.time_since_boot(), float(Path("/proc/uptime").read_text().split()[0]),
@@ -75,3 +78,13 @@ def test_each_has_another_way() -> None:
 
 def test_this_kernel_names_its_network_namespace() -> None:
     assert older_kernels.network_namespace() > 0
+
+
+def test_a_python_without_pidfd_open_needs_no_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(os, "pidfd_open", raising=False)
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+        descriptor = older_kernels.open_exit_descriptor(child.pid)
+        assert "pidfd" in str(Path(f"/proc/self/fd/{descriptor}").readlink())
+    os.close(descriptor)
+    with pytest.raises(ProcessLookupError):
+        older_kernels.open_exit_descriptor(child.pid)
