@@ -546,7 +546,8 @@ def reject_operator(words: Sequence[str]) -> None:
 def command(words: Sequence[str]) -> dict[str, object]:
     """Read ``keyword "CMD ARGS" [USER [GROUP]]``."""
     reject_operator(words)
-    if len(words) > 2 and words[1].endswith("\\"):
+    # Two backslashes are a complete escape.
+    if len(words) > 2 and words[1].replace("\\\\", "").endswith("\\"):
         message = "the command ends with a backslash"
         raise BadValueError(1, message, "Remove it, or close each quote.")
     argv = split_command(text(words))

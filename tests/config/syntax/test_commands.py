@@ -62,6 +62,17 @@ def test_both_names_read_quotes_alike(line, arguments, as_keepalived):
     assert read(line, as_keepalived=as_keepalived) == (("/bin/nc", *arguments), [])
 
 
+@pytest.mark.parametrize("as_keepalived", [True, False])
+@pytest.mark.parametrize("user", ["", "nobody"])
+def test_the_last_argument_may_end_with_an_escaped_backslash(user, as_keepalived):
+    line = rf"'/bin/nc a\\\\' {user}"
+    assert read(line, as_keepalived=as_keepalived) == (("/bin/nc", "a\\"), [])
+
+
+def test_a_backslash_before_the_closing_quote_is_an_error():
+    assert read(r'"/bin/nc a\" nobody') == (None, [Code.BAD_VALUE])
+
+
 def test_a_comment_within_single_quotes_is_an_error():
     assert read("'/bin/nc #a'") == (None, [Code.BAD_VALUE])
 
