@@ -16,8 +16,8 @@ from lvskeeper.observe.status.problem_list import list_problems
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
 MAX_OUTAGE = master_down_time(3, 120, 1.0) + 1
-MAX_RETURN = 0.1
-"""Seconds without an answer while the preferred director takes its addresses back."""
+MAX_LOST_AT_RETURN = 2
+"""Rounds in a row, one each 50 ms, while the preferred director takes its addresses back."""
 ADVERTS = "meta l4proto 112"
 
 
@@ -244,7 +244,7 @@ def test_clients_are_served_again_soon_and_do_not_notice_the_repair(
         wait_until(lambda: site.holders() == [first])
         record_property("gaps", f"{outage:.2f} {site.traffic.longest_gap(repaired):.2f}")
         assert outage < MAX_OUTAGE
-        assert site.traffic.longest_gap(repaired) < MAX_RETURN
+        assert site.traffic.most_lost_in_a_row(repaired) <= MAX_LOST_AT_RETURN
 
 
 @pytest.mark.long

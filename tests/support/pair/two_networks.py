@@ -165,8 +165,8 @@ class Traffic:
             f"{director.name} does not serve",
         )
 
-    def longest_gap(self, since):
-        """Return the longest time, from *since* on, in which rounds were sent and not served.
+    def _gaps(self, since):
+        """Return the rounds that were not served, from *since* on, as a range for each gap.
 
         It first waits for the end of a gap that is still open.
         """
@@ -174,7 +174,15 @@ class Traffic:
         wait_until(lambda: any(map(self.server, range(last, len(self.sent)))), "no director serves")
         turns = [turn for turn, at in enumerate(self.sent) if at >= since]
         served = [turns[0] - 1, *filter(self.server, turns)]
-        return max(self.sent[b] - self.sent[a + 1] for a, b in pairwise(served))
+        return [range(a + 1, b) for a, b in pairwise(served)]
+
+    def longest_gap(self, since):
+        """Return the longest time, from *since* on, in which rounds were sent and not served."""
+        return max(self.sent[gap.stop] - self.sent[gap.start] for gap in self._gaps(since))
+
+    def most_lost_in_a_row(self, since):
+        """Return the rounds of the largest gap. Unlike its time, a late client adds none."""
+        return max(map(len, self._gaps(since)))
 
     def unserved(self, since):
         """Return the sum of all such times."""
