@@ -284,7 +284,7 @@ class Keepalived:
         with self._log.open("w") as log:
             self._process = self._host.popen(
                 ["keepalived", "--vrrp", "--dont-fork", "--log-console", "--log-detail",
-                 "--use-file", str(self._folder / "keepalived.conf"),
+                 "--no-syslog", "--use-file", str(self._folder / "keepalived.conf"),
                  *pid_files(self._folder)],
                 stdout=log, stderr=log,
             )  # fmt: skip
