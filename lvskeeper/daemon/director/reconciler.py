@@ -134,7 +134,7 @@ class Reconciler:
         self._unread = _report_unreadable(emit, run_dir, state_dir)
         left = _left_behind(state_file := StateFile(run_dir))
 
-        self._sysctls = ManagedSysctls(emit)
+        self._sysctls = ManagedSysctls(emit, run_dir)
         self._notifier = DirectorNotifier(emit, post)
         self._warnings: list[Event] = []
         self.nft_ruleset = NftRuleset(emit)

@@ -156,7 +156,7 @@ class DryRun:
         self._vips = VipPlacement(emit, self._host, (), self._health.pause, lambda: None)
         self._notifier = DirectorNotifier(emit, lambda _mail: None)
         self._virtual_servers = VirtualServers(emit, self._notifier, OverrideFile(beside).load())
-        self._sysctls = ManagedSysctls(emit)
+        self._sysctls = ManagedSysctls(emit, beside)
         self._retrying = Retrying(emit)
         self._changed = asyncio.Event()
         self._comparing = asyncio.Lock()

@@ -141,6 +141,7 @@ TEMPLATES: Final = Requirement(
 )
 
 LOOSE: Final = "net/netfilter/nf_conntrack_tcp_loose"
+LIBERAL: Final = "net/netfilter/nf_conntrack_tcp_be_liberal"
 EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
 RUN_ESTIMATION: Final = "net/ipv4/vs/run_estimation"
 ESTABLISHED: Final = "net/netfilter/nf_conntrack_tcp_timeout_established"
@@ -175,11 +176,18 @@ def required_for_replies(families: Iterable[Family]) -> tuple[Requirement, ...]:
 
 
 ASYMMETRIC: Final = Requirement(
-    "net/netfilter/nf_conntrack_tcp_be_liberal",
-    1,
-    "connections end when the routers move them to another node of the cluster",
+    LIBERAL, 1, "connections end when the routers move them to another node of the cluster"
 )
 """Needed if one node forwards the requests of a connection and another one the responses."""
+
+SHORT_TAKEOVER: Final = Requirement(
+    LIBERAL, 1, "open connections hang if the peer has been master for a moment"
+)
+"""The peer sends no entries in its first seconds as master. The master that stays has then missed
+data, and conntrack would call each packet that acknowledges it invalid."""
+
+REUSED_PORTS: Final = Requirement(LIBERAL, 0, "a client of `syn_proxy` hangs if it reuses a port")
+"""The entry of its earlier connection would accept the answer to the cookie."""
 
 
 SYNC_PERIOD: Final = 10
@@ -209,7 +217,7 @@ def required_for_missed_packets(idle: int) -> tuple[Requirement, ...]:
     lost = f"{off} conntrack would forget idle connections"
     tcp = "net/netfilter/nf_conntrack_tcp"
     return (
-        Requirement(f"{tcp}_be_liberal", 1, broken),
+        Requirement(LIBERAL, 1, broken),
         Requirement(f"{tcp}_ignore_invalid_rst", 1, broken),
         Requirement(f"{tcp}_timeout_unacknowledged", idle, lost, at_least=True),
         Requirement(f"{tcp}_timeout_max_retrans", idle, lost, at_least=True),

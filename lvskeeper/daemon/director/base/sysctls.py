@@ -16,6 +16,7 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
     needs_conntrack,
     returns_through_director,
 )
+from lvskeeper.daemon.director.base.liberal_file import LiberalFile
 from lvskeeper.daemon.director.base.ping_range import PING_RANGE, allow_ping, pings
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -27,10 +28,13 @@ from lvskeeper.kernel.system.sysctls import (
     CONNTRACK_MINIMUM,
     COPIES,
     EVENTS,
+    LIBERAL,
     POLICIES,
     RESCHEDULES,
     RESETS,
+    REUSED_PORTS,
     ROOT,
+    SHORT_TAKEOVER,
     TEMPLATES,
     VISIBLE,
     Finding,
@@ -128,8 +132,9 @@ class WantedSysctls(Struct, frozen=True):
 class ManagedSysctls:
     """Sets and checks sysctls; reports each finding once until it changes."""
 
-    def __init__(self, emit: Emit, root: Path = ROOT) -> None:
+    def __init__(self, emit: Emit, run_dir: Path, root: Path = ROOT) -> None:
         self._emit = emit
+        self._liberal: Final = LiberalFile(run_dir)
         self._root: Final = root
         self._problems = ReportedProblems[Event]()
         self._advice = ReportedProblems[Event]()
@@ -173,9 +178,10 @@ class ManagedSysctls:
             self._spec, self._needs = spec, _needs_of(spec, traits)
         wanted = _wanted(spec, self._needs, self.timeouts, connections, firewalled=self.firewalled)
         self._report_all(self._ensure(wanted.needed, set_allowed=spec.manage_sysctls))
-        self._report_all(
-            self._ensure(wanted.advised, set_allowed=spec.manage_sysctls), self._advice
-        )
+        advised = self._ensure(wanted.advised, set_allowed=spec.manage_sysctls)
+        self._report_all(advised, self._advice)
+        if spec.manage_sysctls:
+            self._follow_liberal(wanted.needed, advised)
         self._report_all(self._ensure(wanted.recommended, set_allowed=False), self._advice)
         if self._needs.families:
             self._check_routes(self._needs.servers)
@@ -191,6 +197,17 @@ class ManagedSysctls:
             taken = {item.name for item in (*wanted.needed, *wanted.configured)}
             self._report_policies(item for item in POLICIES if item.name not in taken)
         return any(finding.state is State.SET for finding in found)
+
+    def _follow_liberal(self, needed: Iterable[Requirement], advised: Iterable[Finding]) -> None:
+        """Take ``be_liberal`` back for ``syn_proxy``, if it was set only for ``state_sync``."""
+        if any(item.name == LIBERAL for item in needed):
+            # Open connections depend on it even after their feature has left the file.
+            self._liberal.save(is_set=False)
+        elif any(it.requirement is SHORT_TAKEOVER and it.state is State.SET for it in advised):
+            self._liberal.save(is_set=True)
+        elif self._liberal.is_set and self._needs.cookies:
+            self._report_all(self._ensure([REUSED_PORTS], set_allowed=True), self._advice)
+            self._liberal.save(is_set=False)
 
     def _ensure(self, wanted: Iterable[Requirement], *, set_allowed: bool) -> list[Finding]:
         return ensure(wanted, set_allowed=set_allowed, root=self._root)
@@ -266,6 +283,8 @@ def _wanted(
     advised: tuple[Requirement, ...] = ()
     if not needs.native:
         advised = _required_by_copies(spec, timeouts.tcp)
+        if spec.state_sync and spec.state_sync.is_pair and not needs.cookies:
+            advised += (SHORT_TAKEOVER,)
     recommended: tuple[Requirement, ...] = ()
     if needs.families:
         recommended = recommended_for_fullnat(connections)

@@ -58,7 +58,10 @@ class Tree:
         ).items():
             self.write(name, value)
         self.events: list[Event] = []
-        self.keeper = ManagedSysctls(self.events.append, root)
+        self.restart()
+
+    def restart(self) -> None:
+        self.keeper = ManagedSysctls(self.events.append, self.root, self.root)
 
     def write(self, name: str, value: int) -> None:
         path = self.root / "net" / name
@@ -110,6 +113,59 @@ def test_nodes_that_share_connections_accept_one_direction_alone(tmp_path: Path)
     cluster = replace(SPEC, virtual_servers=(replace(FULLNAT, announce=True),))
     tree.apply(replace(cluster, state_sync=StateSyncSpec()))
     assert tree.read("netfilter/nf_conntrack_tcp_be_liberal") == 1
+
+
+LIBERAL = "netfilter/nf_conntrack_tcp_be_liberal"
+PAIR = replace(SPEC, state_sync=StateSyncSpec(by_vrrp=True))
+COOKIES = replace(FULLNAT, syn_proxy=SynProxySpec())
+FILES = {
+    "pair": PAIR,
+    "nat": replace(PAIR, virtual_servers=(NAT,)),
+    "direct": replace(PAIR, state_sync=StateSyncSpec(by_vrrp=True, tracks=False)),
+    "unmanaged": replace(PAIR, manage_sysctls=False),
+    "fast": replace(PAIR, virtual_servers=(replace(FULLNAT, fast_path=True),)),
+    "cookies": replace(PAIR, virtual_servers=(COOKIES,)),
+    "cookies-alone": replace(SPEC, virtual_servers=(COOKIES,)),
+    "cookies-unmanaged": replace(PAIR, virtual_servers=(COOKIES,), manage_sysctls=False),
+}
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize(
+    ("before", "files", "wanted"),
+    [
+        (0, "pair", [1]),
+        (0, "nat", [1]),
+        (0, "direct", [0]),
+        (0, "unmanaged", [0]),
+        (0, "cookies pair pair cookies pair", [0, 1, 1, 0, 1]),
+        (0, "pair direct cookies-alone", [1, 1, 0]),
+        (0, "pair cookies-unmanaged", [1, 1]),
+        (0, "pair fast cookies", [1, 1, 1]),
+        (1, "pair cookies", [1, 1]),
+    ],
+)
+def test_a_pair_is_liberal_until_syn_proxy_comes(tmp_path, before, files, wanted, restarts):
+    tree, found = Tree(tmp_path), []
+    tree.write(LIBERAL, before)
+    for name in files.split():
+        if restarts:
+            tree.restart()
+        tree.apply(FILES[name])
+        found.append(tree.read(LIBERAL))
+    assert found == wanted
+
+
+def test_an_administrator_can_be_liberal_beside_syn_proxy(tmp_path):
+    tree = Tree(tmp_path)
+    tree.write(LIBERAL, 0)
+    tree.apply(PAIR)
+    taken_back = events.SysctlSet("net.netfilter.nf_conntrack_tcp_be_liberal", "1", "0")
+    assert taken_back in tree.apply(FILES["cookies"])
+
+    tree.write(LIBERAL, 1)
+    tree.check(FILES["cookies"])
+    assert tree.read(LIBERAL) == 1
 
 
 def test_native_kernels_need_none_of_it(tmp_path: Path) -> None:
@@ -276,7 +332,7 @@ def test_a_look_costs_the_same_with_thousands_of_services(tmp_path: Path) -> Non
     [(1, "front0", True), (1, "back0", False), (2, "front0", False), (0, "front0", False)],
 )
 def test_a_strict_device_that_replies_would_not_leave_by_is_reported(
-    value: int, route: str, strict: bool
+    tmp_path: Path, value: int, route: str, strict: bool
 ) -> None:
     found: list[Event] = []
     with empty_namespace():
@@ -286,7 +342,7 @@ def test_a_strict_device_that_replies_would_not_leave_by_is_reported(
             Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text(str(value))
         Path("/proc/sys/net/ipv4/conf/all/rp_filter").write_text("0")
         run(f"ip route add 10.1.1.0/24 dev {route}")
-        keeper = ManagedSysctls(found.append)
+        keeper = ManagedSysctls(found.append, tmp_path)
         keeper.apply(replace(SPEC, manage_sysctls=False), MAINLINE)
         keeper.check(SPEC, MAINLINE)
 
