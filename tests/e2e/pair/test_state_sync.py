@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Final
 
 import pytest
@@ -27,6 +28,7 @@ from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST
 from lvskeeper.lab import warm
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.clients.survivors import TIMEOUT
+from lvskeeper.lab.clients.traffic import OWN_PORTS
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.pair import ECHO, VIP4, VIP6
 from lvskeeper.lab.synced import COOKIES, OVER6, PERSISTENT, SyncedPair, wait_until
@@ -55,6 +57,8 @@ SILENCE: Final = (
 ONLY_SYN: Final = """table inet only_syn { chain out { type filter hook postrouting priority 0;
     tcp dport 80 tcp flags & syn == 0 drop; }; }"""
 QUESTION: Final = b"GET / HTTP/1.1\r\nHost: laboratory\r\n\r\n"
+UNUSED_PORTS: Final = reversed(OWN_PORTS)
+"""`fresh_ports` takes them from the other end."""
 
 
 @pytest.fixture(scope="module")
@@ -502,7 +506,9 @@ def test_a_returning_peer_learns_of_the_end_of_a_young_connection(site: SyncedPa
 @pytest.mark.parametrize("hides", [False, True])
 def test_ten_handovers_cut_none_of_the_short_connections(site: SyncedPair, hides: bool) -> None:
     def ask_twice(vip, port):
-        with connect_in(site.pair.lab.client, vip, port, TIMEOUT) as connection:
+        # The kernel would sometimes reuse a port, which can hang just after a move (limit S7).
+        connect = partial(socket.create_connection, (vip, port), TIMEOUT, ("", next(UNUSED_PORTS)))
+        with inside(site.pair.lab.client.name, connect) as connection:
             for pause in (0.4, 0):
                 connection.sendall(QUESTION)
                 answer = b""
