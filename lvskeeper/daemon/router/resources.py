@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -27,7 +27,6 @@ from lvskeeper.daemon.scripts.runner import ScriptResult
 from lvskeeper.daemon.specs.router import ResourceConfig, RouterSpec, TrackedCheck
 from lvskeeper.observe.events import resources as events
 from lvskeeper.observe.views.router import InstanceView, ResourceView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_duration
 
 

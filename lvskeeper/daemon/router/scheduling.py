@@ -1,6 +1,6 @@
 """The priority, the processors and the locked memory of the router process."""
 
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -10,7 +10,6 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.system.scheduling import set_scheduling
 from lvskeeper.observe.events.vrrp import SchedulingFailed
 from lvskeeper.observe.views.router import RouterView
-from lvskeeper.typing_compat import override
 
 
 @final

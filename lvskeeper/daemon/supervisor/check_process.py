@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import json
 import socket
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.daemon.ipc.channel import Loaded
 from lvskeeper.daemon.ipc.checks import PING, RELOAD
@@ -16,7 +16,6 @@ from lvskeeper.daemon.runtime.unusable_tls_files import UnusableTlsFiles
 from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 PING_INTERVAL: Final = 10.0

@@ -12,7 +12,7 @@ import signal
 import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
-from typing import Final, final
+from typing import Final, final, override
 
 import msgspec
 
@@ -35,7 +35,6 @@ from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.snapshot import SOCKET_NAME
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 MISSED_BEATS: Final = 6

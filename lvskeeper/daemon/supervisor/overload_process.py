@@ -5,7 +5,7 @@ import contextlib
 import socket
 import time
 from collections.abc import Iterable, Iterator
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.daemon.ipc.channel import Loaded
 from lvskeeper.daemon.overload.full_tables import FullTables
@@ -22,7 +22,6 @@ from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 INTERVAL: Final = 1.0

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import socket
 from pathlib import Path
-from typing import final
+from typing import final, override
 
 import msgspec
 
@@ -17,7 +17,6 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager
 from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.typing_compat import override
 
 
 @final

@@ -3,11 +3,10 @@
 ``instance`` is the configured name; ``where`` identifies it by interface, VRID and family.
 """
 
-from typing import Annotated, ClassVar, final
+from typing import Annotated, ClassVar, final, override
 
 from lvskeeper.observe.events.event import Event, Level
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
-from lvskeeper.typing_compat import override
 
 
 @final

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from ipaddress import ip_network
 from math import inf
 from pathlib import Path
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -34,7 +34,6 @@ from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.access import AccessView, DenialView, DenyResult
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_duration
 
 POLL_INTERVAL: Final = 1.0

@@ -7,7 +7,7 @@ the next boot.
 import asyncio
 import contextlib
 from collections.abc import Iterable, Iterator
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -24,7 +24,6 @@ from lvskeeper.kernel.ipvs.proc import count_packets
 from lvskeeper.kernel.system.sysctls import RUN_ESTIMATION, read_number
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.views.director import HandoverProgressView, HandoverView, IpvsProcessView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import stored
 
 _FILE: Final = "handover.json"

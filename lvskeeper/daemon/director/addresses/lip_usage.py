@@ -4,7 +4,7 @@ import asyncio
 import os
 from collections.abc import Callable, Iterator, Mapping
 from itertools import chain
-from typing import Final, assert_never, final
+from typing import Final, assert_never, final, override
 
 from msgspec.structs import replace
 
@@ -33,7 +33,6 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.views.director import IpvsProcessView, PoolView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 CAPACITY_INTERVAL: Final = 5.0

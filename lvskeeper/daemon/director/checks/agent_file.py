@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator, Mapping
 from math import inf
 from pathlib import Path
-from typing import Final, Literal, final
+from typing import Final, Literal, final, override
 
 import msgspec
 
@@ -16,7 +16,6 @@ from lvskeeper.daemon.runtime.saved_file import save_state
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.typing_compat import override
 
 NAME: Final = "agents.json"
 INTERVAL: Final = 1.0

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from math import inf
-from typing import ClassVar, Final, Generic, TypeVar
+from typing import ClassVar, Final, Generic, TypeVar, override
 
 from msgspec.structs import replace
 
@@ -38,7 +38,6 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 DEVICES_INTERVAL: Final = 1.0

@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from typing import Any, Final, final
+from typing import Any, Final, final, override
 
 from msgspec.structs import replace
 
@@ -26,7 +26,6 @@ from lvskeeper.kernel.nft.monitor import NftMonitor
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.views.director import IpvsProcessView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 COUNT_INTERVAL: Final = 2.0

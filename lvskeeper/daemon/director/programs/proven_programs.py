@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Iterator, Mapping
-from typing import ClassVar, Final
+from typing import ClassVar, Final, override
 
 from lvskeeper.core.fullnat.handshakes import FAILED, FAMILIES, PASSED, Bypasses, Proof, table_text
 from lvskeeper.core.ipvs.types import DestKey
@@ -16,7 +16,6 @@ from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 POLL_INTERVAL: Final = 1.0

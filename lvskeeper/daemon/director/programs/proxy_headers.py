@@ -9,7 +9,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Final, NamedTuple, final
+from typing import Final, NamedTuple, final, override
 
 from msgspec.structs import replace
 
@@ -30,7 +30,6 @@ from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
-from lvskeeper.typing_compat import override
 
 MAX_CONCURRENT_PROBES: Final = 32
 """Servers that are examined at a time."""

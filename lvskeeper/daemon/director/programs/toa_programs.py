@@ -3,7 +3,7 @@
 If they cannot work, the real servers see LIPs, and everything else continues.
 """
 
-from typing import final
+from typing import final, override
 
 from msgspec.structs import replace
 
@@ -15,7 +15,6 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.bpf.toa import DirectorPrograms
 from lvskeeper.observe.events import programs as events
 from lvskeeper.observe.views.director import IpvsProcessView
-from lvskeeper.typing_compat import override
 
 
 def toa_tables(spec: DirectorSpec) -> ToaTables:

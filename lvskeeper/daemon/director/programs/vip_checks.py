@@ -8,7 +8,7 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool import Pool
@@ -27,7 +27,6 @@ from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.run_once import run_checks
-from lvskeeper.typing_compat import override
 
 MAX_CONCURRENT_PROBES: Final = 32
 """Most servers that are examined at a time; if many fail together, the rest wait."""

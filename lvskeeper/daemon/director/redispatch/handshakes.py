@@ -9,7 +9,7 @@ its client is moved.
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import PoolEffect
@@ -26,7 +26,6 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.nft.refusals import RefusalWatch
 from lvskeeper.kernel.nft.small_table import SmallTable
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 POLL_INTERVAL: Final = 0.1

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Iterator, Mapping
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -22,7 +22,6 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.from_lips import MAX_CONCURRENT_SERVERS, answers_director, failing_lips
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_address
 
 TEST_INTERVAL: Final = 0.5

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Container
-from typing import final
+from typing import final, override
 
 from lvskeeper.core.fullnat.nft_parts import is_tcp
 from lvskeeper.core.fullnat.takeover_hold import CLIENTS_COUNTER
@@ -18,7 +18,6 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel_names import numbered
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 

@@ -8,13 +8,12 @@ import contextlib
 import time
 from collections.abc import Iterator
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.specs.director import DirectorSpec
-from lvskeeper.typing_compat import override
 
 REMOVAL_DELAY: Final = 5.0
 """Seconds between the end of a take-over's hold and the removal of its hooks."""

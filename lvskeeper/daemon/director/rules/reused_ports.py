@@ -1,14 +1,13 @@
 """Keeps the table of :mod:`lvskeeper.core.sync.bypass.reused_ports` beside SYN cookies."""
 
 import asyncio
-from typing import final
+from typing import final, override
 
 from lvskeeper.core.sync.bypass import reused_ports
 from lvskeeper.daemon.director.base.component import Component, Director
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.nft.small_table import SmallTable
-from lvskeeper.typing_compat import override
 
 
 @final

@@ -7,7 +7,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -22,7 +22,6 @@ from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.syn_cookies import Answer
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.views.director import CookiesView, IpvsProcessView, ProblemView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 POLL_INTERVAL: Final = 1.0

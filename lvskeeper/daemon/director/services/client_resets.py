@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator,
 from collections.abc import Set as AbstractSet
 from functools import partial
 from itertools import chain
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -28,7 +28,6 @@ from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.views.director import IpvsProcessView
-from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 0.25
 """Seconds between two searches for servers whose clients must be reset."""

@@ -9,7 +9,7 @@ IPVS and the access rules, and hang if any service has SYN cookies.
 import time
 from collections.abc import Iterator
 from functools import partial
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.sync.effects import Task
 from lvskeeper.core.sync.ownership.local_ports import TIME_WAIT
@@ -17,7 +17,6 @@ from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.tracked_connections import walk_entries
 from lvskeeper.kernel.conntrack.tcp_states import forget_leftovers, mark_ended, replace_stuck
-from lvskeeper.typing_compat import override
 
 SHARE: Final = 0.1
 """Largest share of time for the searches: among active directors, entries arrive all the time."""

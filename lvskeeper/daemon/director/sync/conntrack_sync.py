@@ -8,7 +8,7 @@ import contextlib
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -31,7 +31,6 @@ from lvskeeper.kernel.conntrack.beacon import Beacon
 from lvskeeper.kernel.conntrack.sentinel import Sentinel
 from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.kernel.conntrack.tcp_states import finish_handshakes
-from lvskeeper.typing_compat import override
 
 POLL_INTERVAL: Final = 1.0
 READ_TIMEOUT: Final = 1.0

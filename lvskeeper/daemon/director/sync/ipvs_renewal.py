@@ -9,7 +9,7 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import DestKey, Protocol
@@ -37,7 +37,6 @@ from lvskeeper.kernel.ipvs.proc import (
     open_connections,
     servers_of_entries,
 )
-from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 1.0
 """Seconds between two looks at whether a pass is due."""

@@ -5,7 +5,7 @@ import contextlib
 import time
 from collections.abc import Iterable, Iterator
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -26,7 +26,6 @@ from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
-from lvskeeper.typing_compat import override
 
 BOTH: Final = frozenset(SyncState)
 INTERVAL: Final = 1.0

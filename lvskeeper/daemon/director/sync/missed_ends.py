@@ -8,7 +8,7 @@ import contextlib
 import time
 from collections.abc import Iterable, Iterator
 from itertools import takewhile
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.core.ipvs.types import Protocol
@@ -21,7 +21,6 @@ from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.tracked_connections import copies_of_peer, forget, still_unused
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.ipvs.proc import servers_of_entries
-from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 1.0
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Iterator
-from typing import final
+from typing import final, override
 
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.core.sync.bypass.removed_servers import CopiedFlows, Way
@@ -15,7 +15,6 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.netlink.rtnetlink import is_own_address
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number
-from lvskeeper.typing_compat import override
 
 INTERVAL, SHARE, LONGEST_PAUSE = 1.0, 0.02, 10.0
 

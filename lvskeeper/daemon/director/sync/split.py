@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from functools import partial
 from itertools import takewhile
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.sync.ownership.split import Claim, Split
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -15,7 +15,6 @@ from lvskeeper.daemon.director.sync.tracked_connections import read_split
 from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.labels import LabelledEntry, Labels, paced
 from lvskeeper.kernel.conntrack.table_size import entries
-from lvskeeper.typing_compat import override
 
 INTERVAL: Final = 1.0
 

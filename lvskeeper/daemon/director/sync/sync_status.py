@@ -5,7 +5,7 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -26,7 +26,6 @@ from lvskeeper.kernel.conntrack.table_size import entries
 from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.views.director import IpvsProcessView, StateSyncView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 SMALL_TABLE: Final = 50_000

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from itertools import takewhile
 from math import inf
 from struct import unpack
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -34,7 +34,6 @@ from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel.system.sysctls import EVENTS, TIME_WAIT, read_number
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.views.director import IpvsProcessView
-from lvskeeper.typing_compat import override
 
 SHARE: Final = 0.5
 """A slow sweep lengthens the next pause, until the lease lapses and the set gets no more."""

@@ -2,12 +2,11 @@
 
 import asyncio
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, final, override
 
 from lvskeeper.core.sync.role import Role
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
     from lvskeeper.core.ipvs.types import DestKey

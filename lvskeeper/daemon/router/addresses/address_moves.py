@@ -7,7 +7,7 @@ the address until a master of the new instance has it.
 
 import time
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final, override
 
 from msgspec.structs import replace
 
@@ -24,7 +24,6 @@ from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events.vips import VipMoving
 from lvskeeper.observe.views.router import InstanceView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
 if TYPE_CHECKING:

@@ -1,7 +1,7 @@
 """Detect other machines' ARP or ND claims of a master's addresses, and announce them again."""
 
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, final, override
 from weakref import WeakKeyDictionary
 
 from msgspec.structs import replace
@@ -26,7 +26,6 @@ from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.views.router import InstanceView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_address, format_duration
 
 if TYPE_CHECKING:

@@ -1,12 +1,11 @@
 """``garp_extra_if``: announce a master's addresses on the interfaces without adverts."""
 
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, final, override
 from weakref import WeakKeyDictionary
 
 from lvskeeper.core.vrrp.announce import Announcement
 from lvskeeper.daemon.router.base.component import Component, Shared
-from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
     from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime

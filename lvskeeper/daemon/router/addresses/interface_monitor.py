@@ -8,7 +8,7 @@ to :class:`CrashRecovery`.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from math import inf
-from typing import TYPE_CHECKING, Final, assert_never, final
+from typing import TYPE_CHECKING, Final, assert_never, final, override
 
 from msgspec.structs import replace
 
@@ -41,7 +41,6 @@ from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.observe.views.router import InstanceView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
 if TYPE_CHECKING:

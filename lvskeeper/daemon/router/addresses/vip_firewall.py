@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.base.component import Component, Shared
@@ -13,7 +13,6 @@ from lvskeeper.kernel.nft.vip_firewall import VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 POLL_INTERVAL: Final = 1.0

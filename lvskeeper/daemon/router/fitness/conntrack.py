@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Sequence
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.vrrp.types import InstanceKey
@@ -11,7 +11,6 @@ from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.kernel.conntrack.table_size import is_nearly_full
 from lvskeeper.kernel.network.address_probe import AddressProbe
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 SIZE_CACHE_TIMEOUT: Final = 0.05

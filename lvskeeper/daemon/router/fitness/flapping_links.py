@@ -1,14 +1,13 @@
 """A link that has lost its carrier several times: it may do so again right after a take-over."""
 
 from collections.abc import Iterable
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
-from lvskeeper.typing_compat import override
 
 
 @final

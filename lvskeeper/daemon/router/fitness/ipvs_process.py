@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
@@ -10,7 +10,6 @@ from lvskeeper.daemon.ipc.channel import DirectorHeartbeat
 from lvskeeper.daemon.router.base.component import BeforeReload, Component, DirectorMessage, Shared
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.observe.events.vrrp import DirectorBack, DirectorSilent
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 RECHECK_DELAY: Final = 0.5

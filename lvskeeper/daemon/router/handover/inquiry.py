@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Collection
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.election.inquiry import QUESTION_INTERVAL, SERVICES_TIMEOUT
@@ -14,7 +14,6 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message as wire
 from lvskeeper.daemon.ipc.channel import NeedReadiness, Readiness
 from lvskeeper.daemon.router.base.component import Component, DirectorMessage, Shared
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address
 
 REPEATS: Final = 3

@@ -5,7 +5,7 @@ The orders are stored in the runtime directory, so they survive a restart and en
 """
 
 from collections.abc import Awaitable, Collection, Iterable, Iterator
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -31,7 +31,6 @@ from lvskeeper.observe.views.director import (
     ProblemView,
 )
 from lvskeeper.observe.views.router import InstanceView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import escape_controls, format_address, stored
 
 FILE: Final = "vrrp_handover.json"

@@ -1,13 +1,12 @@
 """Reports instances on a port of a bridge or a bond, where no advert arrives."""
 
 from collections.abc import Iterator
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.kernel.network.link_kinds import port_problem
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.typing_compat import override
 
 
 @final

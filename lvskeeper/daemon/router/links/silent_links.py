@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final, override
 
 from msgspec.structs import replace
 
@@ -17,7 +17,6 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import InstanceView, LinkView, RouterView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_address, format_duration
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, final, override
 
 from msgspec.structs import replace
 
@@ -16,7 +16,6 @@ from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import InstanceView
-from lvskeeper.typing_compat import override
 
 if TYPE_CHECKING:
     from asyncio import TimerHandle

@@ -2,7 +2,7 @@
 
 import socket
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, final, override
 
 from msgspec.structs import replace
 
@@ -25,7 +25,6 @@ from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.views.router import InstanceView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
 if TYPE_CHECKING:

@@ -4,14 +4,13 @@ This is the shell around :mod:`lvskeeper.core.election.shared_failure`.
 """
 
 from collections.abc import Sequence
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.core.election import effects as out
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
-from lvskeeper.typing_compat import override
 
 
 @final

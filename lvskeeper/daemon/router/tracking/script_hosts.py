@@ -1,11 +1,10 @@
 """Lets the router's start wait until notify scripts can start at once."""
 
-from typing import Final, final
+from typing import Final, final, override
 
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.tracking.trackers import Trackers
 from lvskeeper.daemon.specs.router import RouterSpec
-from lvskeeper.typing_compat import override
 
 HOST_TIMEOUT: Final = 3.0
 """Seconds that the start waits for the script host. It needs about 0.1 s, and more at a boot."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping
 from functools import partial
-from typing import Final, assert_never, final
+from typing import Final, assert_never, final, override
 
 from msgspec.structs import replace
 
@@ -17,7 +17,6 @@ from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import TrackView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import format_duration
 
 

@@ -8,7 +8,7 @@ from functools import partial
 from ipaddress import ip_address
 from itertools import product
 from math import inf
-from typing import Final, final
+from typing import Final, final, override
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -28,7 +28,6 @@ from lvskeeper.observe.events.vips import VipNotServed, VipPortGone
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.check_advice import vip_advice
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.typing_compat import override
 from lvskeeper.units import Address, format_address, is_link_local, parse_address
 
 READ_INTERVAL: Final = 15.0
