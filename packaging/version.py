@@ -26,7 +26,7 @@ def version() -> str:
         seconds, _, subject = _git("log", "-1", "--format=%ct %f").partition(" ")
         number = int(_git("rev-list", "--count", f"--max-age={seconds}", "HEAD"))
         changed = _git("status", "--porcelain", "--untracked-files=no")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return f"{RELEASE}+unknown"
     return _of_commit(seconds, subject, number) + ("+changed" if changed else "")
 

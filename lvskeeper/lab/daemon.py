@@ -229,7 +229,7 @@ class Daemon:
             try:
                 fields = json.loads(line)
                 event = LoggedEvent(fields.pop("event"), fields, time.monotonic())
-            except (ValueError, KeyError, AttributeError):
+            except ValueError, KeyError, AttributeError:
                 with self._changed:
                     self._noise.append(line)
                 continue

@@ -283,7 +283,7 @@ class StreamFlow(ConnectedFlow):
     def _receive(self, sock: socket.SocketType, protocol: ProbeProtocol) -> None:
         try:
             data = sock.recv(READ_SIZE)
-        except (ConnectionResetError, BrokenPipeError):
+        except ConnectionResetError, BrokenPipeError:
             # A server that replies and closes without reading the request sends a reset.
             if not protocol.may_end:
                 raise

@@ -34,7 +34,7 @@ def runs_of(task: Task) -> list[Run]:
     try:
         rows = json.loads(_file(task).read_text())
         return [Run(State(state), *rest) for state, *rest in rows]
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return []
 
 

@@ -80,7 +80,7 @@ def is_running(pid_file: Path) -> bool:
     try:
         pid = int(pid_file.read_bytes())
         state = Path(f"/proc/{pid}/stat").read_bytes()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return pid != os.getpid() and b"(keepalived) " in state and b"(keepalived) Z" not in state
 

@@ -225,7 +225,7 @@ def _exists(file: Path) -> bool:
     """Return whether *file* exists, even if this user may not read it."""
     try:
         file.stat()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     except OSError:
         pass  # the attempt to read it reports the problem

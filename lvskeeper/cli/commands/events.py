@@ -128,7 +128,7 @@ def _period(args: argparse.Namespace) -> tuple[float, float]:
             since = moment(text, now)
         if (text := args.until) is not None:
             until = moment(text, now, since if since > -inf else None)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         args.refuse(f"'{text}' is not a time; write {FORMS}")
     if until < since:
         args.refuse("--until is before --since")

@@ -175,7 +175,7 @@ class Kernel:
                     return False
             sequence = self._netfilter.sequence()
             self._netfilter.call(table_request(TABLE, sequence), sequence)
-        except (OSError, NetlinkError):
+        except OSError, NetlinkError:
             return False
         return True
 

@@ -55,7 +55,7 @@ class Resolver:
         """Return the port of a service such as ``http``, None if it is unknown."""
         try:
             return socket.getservbyname(name, _PROTOCOLS[protocol])
-        except (OSError, KeyError):
+        except OSError, KeyError:
             return None
 
     def label(self, address: bytes, port: int, protocol: int) -> str:
@@ -70,7 +70,7 @@ class Resolver:
         if service is None:
             try:
                 service = socket.getservbyport(port, _PROTOCOLS[protocol])
-            except (OSError, KeyError):
+            except OSError, KeyError:
                 service = str(port)
             self._services[port, protocol] = service
         return f"{host}:{service}" if len(address) == 4 else f"[{host}]:{service}"

@@ -30,5 +30,5 @@ def owned_services(run_dir: str) -> set[Key] | None:
             )
             for service in saved["state"]["services"]
         }
-    except (OSError, ValueError, KeyError):
+    except OSError, ValueError, KeyError:
         return None

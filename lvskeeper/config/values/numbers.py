@@ -76,7 +76,7 @@ def to_address(word: str, index: int) -> Address:
         # Shortcut for normal IPv4 addresses, which takes a sixth of the time.
         network, _, last = word.rpartition(".")
         return Address(_network(network) + _BYTES[last])
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         pass
     try:
         return parse_address(word)

@@ -29,7 +29,7 @@ def not_after(certificate: bytes) -> float | None:
         validity, _ = _content(at, _SEQUENCE)
         end = _element(validity)[1]
         return _seconds(end[0], _element(end)[0])
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
 
 

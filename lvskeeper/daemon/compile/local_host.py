@@ -107,7 +107,7 @@ class LocalHost:
             return 0  # /sys shows the namespace that mounted it
         try:
             return max(0, int((NET / interface / "speed").read_text()))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0  # virtual devices, and links that are down
 
     def networks(self, interface: str) -> "Collection[IPv4Network]":
@@ -183,7 +183,7 @@ class LocalHost:
 
         try:
             owner = os.lstat(path).st_uid
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         if self.for_service and self.service:
             return fifo_refusal(owner, user_ids((self.service.user, *users)))

@@ -242,7 +242,7 @@ def _show(unit: str) -> str:
             errors="replace",
             timeout=SYSTEMCTL_TIMEOUT,
         ).stdout
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return ""
 
 

@@ -159,5 +159,5 @@ async def _who(request: web.Request) -> str:
     try:
         async with asyncio.timeout(NAME_TIMEOUT):
             return (await start_lookup(partial(pwd.getpwuid, uid))).pw_name
-    except (LookupError, TimeoutError):
+    except LookupError, TimeoutError:
         return f"uid {uid}"

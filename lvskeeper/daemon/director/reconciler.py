@@ -489,7 +489,7 @@ class Reconciler:
                 return
             try:
                 await self._flush(changed, since, self.table)
-            except (OperatorError, OSError):
+            except OperatorError, OSError:
                 # The steps after the table, such as SYN cookies, must be repeated, too.
                 self.virtual_servers.return_changed(changed)
                 raise

@@ -319,7 +319,7 @@ class Channel:
             if length > MAX_MESSAGE:
                 raise ValueError(f"message of {length} bytes on a role channel")
             return decoder.decode(await self._reader.readexactly(length))
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             return None
 
     def close(self) -> None:

@@ -23,7 +23,7 @@ def stored_number(run_dir: Path) -> int:
     """Return the number of the last daemon in *run_dir*."""
     try:
         return int((run_dir / LINK).readlink().name)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 1
 
 

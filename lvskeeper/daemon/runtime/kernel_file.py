@@ -31,7 +31,7 @@ class KernelFile(Generic[S]):
         """Return the content; ``None`` if damaged, of another kernel, or on an *ignored* error."""
         try:
             saved = msgspec.json.decode(self.path.read_bytes(), type=self._kind)
-        except (ignored, msgspec.DecodeError):
+        except ignored, msgspec.DecodeError:
             return None
         return saved if saved.kernel == this_kernel() else None
 

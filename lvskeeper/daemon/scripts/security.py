@@ -87,5 +87,5 @@ def _weak_file(name: str) -> str:
     path = os.path.join("/", name) if "/" in name else find_script(name)  # noqa: PTH118 - must not be normalised
     try:
         return weak_place(path) if path else ""
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""

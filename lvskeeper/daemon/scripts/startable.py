@@ -73,7 +73,7 @@ def _interpreter_problem(
 def _mode_problem(path: str, user: str, may_use: MayUse) -> Unstartable | None:
     try:
         mode = Path(path).stat().st_mode
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         reason, hint = f"{path} does not exist", "Install this program, or correct its path."
     except OSError as error:
         reason, hint = f"cannot read {path}: {error.strerror}", "Correct its path or its folders."
@@ -135,6 +135,6 @@ def _binary_problem(path: str, file: BinaryIO, head: bytes) -> Unstartable | Non
                 loader = os.fsdecode(file.read(min(length, HEAD_SIZE)).partition(b"\0")[0])
                 if not Path(loader).exists():
                     return Unstartable(f"{path} needs {loader}, which does not exist", hint)
-    except (struct.error, ValueError):
+    except struct.error, ValueError:
         return Unstartable(f"{path} is damaged", hint)
     return None

@@ -258,7 +258,7 @@ def _content(path: str) -> str | None:
             return os.read(descriptor, MAX_CONTENT).decode(errors="replace")
         finally:
             os.close(descriptor)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 
@@ -279,7 +279,7 @@ def _steps(path: str) -> list[tuple[str, str]]:
         here = f"{done.rstrip('/')}/{part}"
         try:
             target = os.readlink(here) if links < MAX_LINKS else ""  # noqa: PTH115 - as text
-        except (OSError, ValueError):
+        except OSError, ValueError:
             target = ""
         if target or not todo:
             steps.append((done, part))

@@ -105,7 +105,7 @@ def load_module() -> None:
             timeout=MODPROBE_TIMEOUT,
             check=False,
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return
 
 

@@ -465,7 +465,7 @@ def index_of(name: str) -> int:
     """Return the index of the interface *name* in this thread's namespace, 0 if there is none."""
     try:
         return socket.if_nametoindex(name)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -52,7 +52,7 @@ def udp_listeners() -> list[tuple[Address, int]]:
 def _sockets(protocol: int, state: int, file: str) -> list[tuple[Address, int]]:
     try:
         found = [*_from_netlink(protocol, state)]
-    except (NetlinkError, NetlinkLostError, OperatorError):  # the module for it is missing
+    except NetlinkError, NetlinkLostError, OperatorError:  # the module for it is missing
         found = [*_from_proc(file, state), *_from_proc(f"{file}6", state)]
     return [(Address(address.removeprefix(_MAPPED)), port) for address, port in found]
 

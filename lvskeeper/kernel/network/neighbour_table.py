@@ -187,5 +187,5 @@ class NeighbourTable:
         )
         try:
             return self._channel.call(request, sequence)
-        except (NetlinkError, NetlinkLostError):
+        except NetlinkError, NetlinkLostError:
             return None

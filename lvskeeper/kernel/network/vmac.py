@@ -149,7 +149,7 @@ class Vmacs:
         """
         try:
             value = int((self._root / _ALL).read_text(encoding="ascii"))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             value = 0
         paths = sorted((self._root / "net/ipv4/conf").glob("*/rp_filter")) if value else ()
         return [

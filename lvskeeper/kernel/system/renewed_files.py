@@ -47,6 +47,6 @@ def _version(path: str) -> object:
     """Return a value that changes with the content, the rights or the target of *path*."""
     try:
         found = os.stat(path)  # noqa: PTH116 - pathlib is slow, and this runs for ever
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return found.st_dev, found.st_ino, found.st_mtime_ns, found.st_ctime_ns, found.st_size

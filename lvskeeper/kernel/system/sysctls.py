@@ -300,7 +300,7 @@ def read_number(name: str, root: Path = ROOT) -> int | None:
     """Return the value of the sysctl *name*, None if it is missing or not a number."""
     try:
         return int(read_proc_file(f"{root}/{name}"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -193,5 +193,5 @@ class Vm:
             header = guest.read_exactly(descriptor, guest.HEADER.size)
             kind, size = guest.HEADER.unpack(header)
             return guest.Kind(kind), guest.read_exactly(descriptor, size)
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             return None, b""

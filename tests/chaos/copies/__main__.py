@@ -36,7 +36,7 @@ def main():
                 rounds.run(name, at)
             print(f"{began - start:5.0f} s: a move and a long silence")
             rounds.fall_silent()
-        except (AssertionError, OSError):
+        except AssertionError, OSError:
             print(f"VIOLATED\n{traceback.format_exc()}")
             show_events(rounds.site, began)
             return 1

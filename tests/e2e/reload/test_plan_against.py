@@ -185,7 +185,7 @@ def test_no_change_of_a_director_is_silent() -> None:
             assert isinstance(new, DirectorSpec)
             try:
                 changes = compare_director(old, new) + compare_director(new, old)
-            except (AssertionError, IndexError, KeyError, ValueError):
+            except AssertionError, IndexError, KeyError, ValueError:
                 continue  # no configuration comes to this
             count += 1
             assert changes, new

@@ -251,5 +251,5 @@ def test_kills_at_any_point_change_nothing_and_the_next_start_goes_on(site: Site
 def _revived(site: Site, dead: int) -> bool:
     try:
         return site.director() not in (dead, None)
-    except (OperatorError, AssertionError):
+    except OperatorError, AssertionError:
         return False

@@ -95,7 +95,7 @@ class Director:
         assert self._machine.poll() is None, self.console[-2000:]
         try:
             self._ask([], log="/proc/uptime")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return True
 

@@ -109,7 +109,7 @@ class IcmpWitness:
             self._socket.settimeout(0.0 if found else left)
             try:
                 packet, (sender, *_) = self._socket.recvfrom(2048)
-            except (TimeoutError, BlockingIOError):
+            except TimeoutError, BlockingIOError:
                 break
             # A raw IPv4 socket shows the IP header too, an IPv6 one does not
             ipv4 = self._socket.family == socket.AF_INET

@@ -38,7 +38,7 @@ def http_request(host, port, path, body=None, timeout=REQUEST_TIMEOUT):
 
     try:
         return inside(host.name, ask)
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return 0, ""
 
 

@@ -44,7 +44,7 @@ def allow_ping(*, set_allowed: bool, root: Path = ROOT) -> PingFinding:
     try:
         found = path.read_text(encoding="ascii")
         low, high = map(int, found.split())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return PingFinding(State.MISSING)
     if low <= group <= high:
         return PingFinding(State.OK)

@@ -116,7 +116,7 @@ def read_shared(shared: SharedOrder, now: float) -> tuple[Subject, Stamp, Order 
         if view is None:
             return subject, stamp, None
         kind = Kind(view.kind)
-    except (RequestError, ValueError):
+    except RequestError, ValueError:
         return None
     if not 0 <= view.weight <= MAX_WEIGHT or (server is None) is not (kind is Kind.DISABLE):
         return None

@@ -51,7 +51,7 @@ class SavedInstances:
         """
         try:
             saved = msgspec.json.decode(self._path.read_bytes(), type=_Saved)
-        except (OSError, msgspec.DecodeError):
+        except OSError, msgspec.DecodeError:
             return ()
         return saved.instances if (saved.form, saved.kernel) == (FORM, this_kernel()) else ()
 

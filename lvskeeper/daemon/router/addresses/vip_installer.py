@@ -450,6 +450,6 @@ def _load(path: Path) -> _Saved:
     here = this_kernel()
     try:
         saved = msgspec.json.decode(path.read_bytes(), type=_Saved)
-    except (OSError, msgspec.DecodeError):
+    except OSError, msgspec.DecodeError:
         return _Saved(here)
     return saved if saved.kernel == here else _Saved(here)
