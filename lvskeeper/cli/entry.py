@@ -6,8 +6,13 @@ often, so it must start fast: nothing else is imported for it, nor for ``--versi
 
 import os
 import sys
+lazy import signal
 
 from lvskeeper import __version__
+lazy from lvskeeper.cli import main as commands
+lazy from lvskeeper.cli.as_keepalived import main as keepalived
+lazy from lvskeeper.cli.ipvsadm import tool as ipvs_tool
+lazy from lvskeeper.cli.signals import SIGNALS
 
 
 def main() -> int:
@@ -32,8 +37,6 @@ def _drop_unwritten() -> None:
 def _run() -> int:
     called, words = os.path.basename(sys.argv[0]), sys.argv[1:]  # noqa: PTH119 - pathlib is slow
     if called == "ipvsadm" or words[:1] == ["ipvs"]:
-        from lvskeeper.cli.ipvsadm import tool as ipvs_tool
-
         if called == "ipvsadm":
             return ipvs_tool.main(called, words)
         return ipvs_tool.main("lvskeeper ipvs", words[1:])
@@ -41,8 +44,6 @@ def _run() -> int:
     if called in {"keepalived", "genhash"} and (not words or words[0].startswith("-")):
         _ignore_requests()
         _import_msgspec()
-        from lvskeeper.cli.as_keepalived import main as keepalived
-
         return keepalived.main(called, words)
     if words[:1] == ["run"]:
         _ignore_requests()
@@ -50,17 +51,11 @@ def _run() -> int:
         print(f"lvskeeper {__version__}")
         return 0
     _import_msgspec()
-    from lvskeeper.cli import main as commands
-
     return commands.main()
 
 
 def _ignore_requests() -> None:
     """Ignore the signals for a reload or a dump until the daemon handles them."""
-    import signal
-
-    from lvskeeper.cli.signals import SIGNALS
-
     for name, number in SIGNALS.items():
         if name != "STOP":
             signal.signal(number, signal.SIG_IGN)

@@ -3,10 +3,9 @@
 import json
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-if TYPE_CHECKING:
-    from lvskeeper.config.reference.codes import Example
+lazy from lvskeeper.config.reference.codes import Example, render
 
 EXAMPLES: Final = Path(__file__).parents[1] / "config" / "examples.json"
 
@@ -18,8 +17,6 @@ def read_examples() -> dict[str, "Example"]:
 
 
 def _page() -> str:
-    from lvskeeper.config.reference.codes import render
-
     return render(read_examples())
 
 

@@ -8,10 +8,17 @@ import os
 import sys
 from collections.abc import Sequence
 from typing import Final, NoReturn
+lazy import difflib
+lazy import traceback
 
 from lvskeeper import __version__
 from lvskeeper.cli.keepalived_options import add_signum
 from lvskeeper.errors import ExitStatus, OperatorError
+lazy from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
+lazy from lvskeeper.cli.running_daemons import usual_run_dir
+lazy from lvskeeper.daemon.runtime.daemon_number import stored_number
+lazy from lvskeeper.daemon.runtime.spare_dir import dir_in_use
+lazy from lvskeeper.kernel_names import choose_number
 
 GROUPS: Final = {
     "prepare a file": {
@@ -154,12 +161,6 @@ def main(arguments: Sequence[str] | None = None, **settings: object) -> int:
 
 def _choose_daemon(args: argparse.Namespace) -> None:
     """Let the command use the folder and the kernel names of the daemon of its ``--run-dir``."""
-    from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
-    from lvskeeper.cli.running_daemons import usual_run_dir
-    from lvskeeper.daemon.runtime.daemon_number import stored_number
-    from lvskeeper.daemon.runtime.spare_dir import dir_in_use
-    from lvskeeper.kernel_names import choose_number
-
     if args.command != "run" and args.run_dir == DEFAULT_RUN_DIR:
         args.run_dir = usual_run_dir()
     args.named_run_dir, args.run_dir = args.run_dir, dir_in_use(args.run_dir)
@@ -175,8 +176,6 @@ def _report(command: str, error: Exception) -> ExitStatus:
         print(f"lvskeeper {command}: {error.filename}: {error.strerror}", file=sys.stderr)
         print("hint: Run it as root.", file=sys.stderr)
         return ExitStatus.PERMISSION
-    import traceback
-
     traceback.print_exception(error)
     print(f"lvskeeper {command}: this is a bug; please report it", file=sys.stderr)
     return ExitStatus.INTERNAL
@@ -196,8 +195,6 @@ def _checked(arguments: list[str]) -> list[str]:
 
 def _refuse_command(name: str) -> NoReturn:
     """Exit as argparse does, and suggest the closest commands."""
-    import difflib
-
     find = difflib.get_close_matches
     found = find(name, COMMANDS, n=2, cutoff=0.8) or find(name, COMMANDS, n=2)
     close = " or ".join(f"'{match}'" for match in found)

@@ -7,6 +7,7 @@ from lvskeeper import __version__
 from lvskeeper.cli.client import Client
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.views.snapshot import ROLLED_BACK, FilesView, Snapshot
+lazy from lvskeeper.daemon.compile.read_files import changed_files
 
 MAX_NAMED: Final = 3
 
@@ -33,8 +34,6 @@ def outdated(client: Client, snapshot: Snapshot) -> Iterator[tuple[str, str]]:
 
 def unloaded_files(client: Client) -> list[str]:
     """Return the files on the disk that differ from the running configuration."""
-    from lvskeeper.daemon.compile.read_files import changed_files
-
     try:
         return changed_files(client.get("/files", FilesView))
     except OperatorError:  # an older daemon does not know the request

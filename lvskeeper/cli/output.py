@@ -3,6 +3,9 @@
 import argparse
 import os
 import sys
+lazy import json
+
+lazy import msgspec
 
 _JSON_HELP = "form of the output (default: text)"
 
@@ -14,10 +17,6 @@ def add_output(parser: argparse.ArgumentParser) -> None:
 
 def print_json(value: object) -> None:
     """Print *value*, which may hold structs and dataclasses, as one JSON document."""
-    import json
-
-    import msgspec
-
     print(json.dumps(msgspec.to_builtins(value), indent=2, ensure_ascii=False))
 
 

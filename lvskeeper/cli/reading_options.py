@@ -1,10 +1,9 @@
 """The options that say how a file is read, which several commands have."""
 
 import argparse
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from lvskeeper.daemon.specs.load_options import LoadOptions
+lazy from lvskeeper.config.diagnostics.codes import find_code, suggest_codes
+lazy from lvskeeper.daemon.specs.load_options import LoadOptions
 
 
 def add_reading(parser: argparse.ArgumentParser) -> None:
@@ -32,8 +31,6 @@ def add_leniency(parser: argparse.ArgumentParser) -> None:
 
 def load_options(args: argparse.Namespace) -> "LoadOptions":
     """Return the options that :func:`add_reading` has declared, and ``--allow-empty``."""
-    from lvskeeper.daemon.specs.load_options import LoadOptions
-
     return LoadOptions(
         allow_empty=args.allow_empty, config_id=args.config_id, off=tuple(args.off),
         compat=bool(args.compat), as_keepalived=args.as_keepalived,
@@ -41,8 +38,6 @@ def load_options(args: argparse.Namespace) -> "LoadOptions":
 
 
 def _code(text: str) -> str:
-    from lvskeeper.config.diagnostics.codes import find_code, suggest_codes
-
     code = find_code(text)
     if code is None:
         raise argparse.ArgumentTypeError(

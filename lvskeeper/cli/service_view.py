@@ -2,13 +2,14 @@
 
 import argparse
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.compile.draft_files import DraftFiles
-    from lvskeeper.daemon.compile.local_host import LocalHost
+lazy from lvskeeper.cli.what_runs import parse_options, under_keepalived_s_name, what_runs
+lazy from lvskeeper.daemon.compile.draft_files import DraftFiles
+lazy from lvskeeper.daemon.compile.local_host import LocalHost
+lazy from lvskeeper.daemon.compile.service_files import ServiceFiles
+lazy from lvskeeper.errors import ExitStatus, OperatorError
 
 DEFAULT: Final = f"the file of the installed service, usually {DEFAULT_FILE}"
 """For help texts."""
@@ -22,10 +23,6 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
     That is the installation that reads the file. If *args* name no file, they get the file of the
     installation in use, and its options for reading the file.
     """
-    from lvskeeper.cli.what_runs import parse_options, under_keepalived_s_name, what_runs
-    from lvskeeper.daemon.compile.local_host import LocalHost
-    from lvskeeper.daemon.compile.service_files import ServiceFiles
-
     file = None if args.file is None else Path(args.file).absolute()
     run_dir = getattr(args, "run_dir", None)
     found = under_keepalived_s_name(run_dir) if args.as_keepalived else what_runs(file, run_dir)
@@ -53,10 +50,6 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
 
 def host_for_draft(args: argparse.Namespace) -> "tuple[LocalHost, DraftFiles]":
     """Like :func:`host_for`, but ``args.file`` will replace ``args.target``."""
-    from lvskeeper.cli.what_runs import what_runs
-    from lvskeeper.daemon.compile.draft_files import DraftFiles
-    from lvskeeper.errors import ExitStatus, OperatorError
-
     draft, target = args.file, Path(args.target).absolute()
     if draft is None or not Path(draft).is_file():
         message = f"{draft} is no file" if draft else "--as needs the new FILE"

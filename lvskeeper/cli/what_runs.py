@@ -18,6 +18,8 @@ from lvskeeper.cli.running_daemons import (
 )
 from lvskeeper.daemon.compile import service as units
 from lvskeeper.daemon.compile.service import DROP_IN, Service
+lazy from lvskeeper.cli.as_keepalived.options import file_of, parse, passed, reading
+lazy from lvskeeper.cli.run_options import add_run_options
 
 KEEPALIVED_FOLDER: Final = Path("/etc/keepalived")
 
@@ -89,8 +91,6 @@ def what_runs(file: Path | None = None, run_dir: Path | None = None) -> Installa
 
 def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
     """Return the daemon that has the name keepalived, or would get it by a switch."""
-    from lvskeeper.cli.as_keepalived.options import file_of, parse, passed, reading
-
     run_dir, service = run_dir or usual_run_dir(), units.read_keepalived()
     if service is not None and run_dir == DEFAULT_RUN_DIR:  # its configuration may set a pid file
         of_unit = (path for path in further_daemons() if daemon_pid(path) == service.state.main_pid)
@@ -109,8 +109,6 @@ def under_keepalived_s_name(run_dir: Path | None = None) -> Installation:
 def parse_options(options: tuple[str, ...]) -> argparse.Namespace | None:
     """Return the *options* as ``run`` reads them; ``None`` if there are none, or invalid ones."""
     if options:
-        from lvskeeper.cli.run_options import add_run_options
-
         parser = argparse.ArgumentParser(add_help=False, exit_on_error=False)
         add_run_options(parser)
         with contextlib.suppress(argparse.ArgumentError, SystemExit):

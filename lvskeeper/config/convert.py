@@ -17,6 +17,8 @@ from lvskeeper.config.syntax.comments import MADE, remarks_of
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.write_text import write_text
 from lvskeeper.config.values.access import DPVS_NAMES
+lazy from lvskeeper.config.builder.compat_repair import mend
+lazy from lvskeeper.config.syntax.write_yaml import write_yaml
 
 FORMS: Final = ("keepalived", "yaml")
 SUFFIXES: Final = (".yaml", ".yml")
@@ -79,8 +81,6 @@ def convert(
     _move_key_files(directives, posixpath.dirname(path))
     _rename_lists(directives, dpvs=dpvs_names)
     if form == "yaml":
-        from lvskeeper.config.syntax.write_yaml import write_yaml
-
         text = write_yaml(directives, remarks)
     else:
         text = write_text(directives, remarks)
@@ -95,8 +95,6 @@ def verify(
     again: Loaded = load(name, _Overlay(files, name, text), allow_empty=True, compat=compat)
     read = again.config
     if compat and read is not None:
-        from lvskeeper.config.builder.compat_repair import mend
-
         # mend() runs only on files with errors, so a model may still have duplicate names.
         read, config = mend(read), mend(config)
     if read != config:

@@ -4,6 +4,7 @@ import gc
 from collections.abc import Collection, Sequence
 from itertools import chain
 from typing import Final, final
+lazy from hashlib import sha256
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -33,6 +34,9 @@ from lvskeeper.config.lint.machine import lint_files, lint_host, lint_kernel, li
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.syntax.directive import Directive, Tree
 from lvskeeper.config.syntax.tree import parse_file
+lazy from lvskeeper.config.builder.compat_repair import mend
+lazy from lvskeeper.config.builder.secrets import without_secrets
+lazy from lvskeeper.config.lint.script_text import lint_script_texts
 
 ROUNDS: Final = 5
 """How often a file is read again without its wrong lines. Removing a line can make its block
@@ -93,8 +97,6 @@ class Loaded(Struct, frozen=True):
     @property
     def fingerprint(self) -> str:
         """12 hexadecimal digits that depend on the text of all files, wherever they are."""
-        from hashlib import sha256
-
         digest = sha256()
         for source in self.sources:
             text = source.text.encode(errors="surrogatepass")
@@ -185,8 +187,6 @@ def build_and_check(
     diagnostics.sort(key=_order)
     diagnostics = without_repeats(_once(diagnostics), left_out)
     if built.broken or (compat and all_logged(diagnostics)):
-        from lvskeeper.config.builder.compat_repair import mend
-
         config = mend(config)
     if compat:
         diagnostics = relax(diagnostics)
@@ -201,8 +201,6 @@ def build_and_check(
     left, switched_off = without(diagnostics, codes)
     relaxable = failed and all_logged(diagnostics)
     if left:
-        from lvskeeper.config.builder.secrets import without_secrets
-
         left = tuple(without_secrets(left))
     return Loaded(
         None if failed else config, left, switched_off, relaxable, built.origin, tree.nodes,
@@ -240,8 +238,6 @@ def _apply_rules(
         host = None  # its answers would describe the wrong namespace
     found += lint(built, host)
     if built.scripts:
-        from lvskeeper.config.lint.script_text import lint_script_texts
-
         found += lint_script_texts(built, files)
     if host is not None:
         found += lint_host(built, tree.directives, host)

@@ -10,6 +10,7 @@ from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.views.nodes import NodeAnswer
+lazy from lvskeeper.daemon.control.node_client import NodeClient
 
 DAY: Final = 86_400.0
 EXPIRY_WARNING_DAYS: Final = 14.0
@@ -44,8 +45,6 @@ def nodes(needs: Needs) -> Iterator[Finding]:
 
 
 async def _query(spec: ClusterSpec, credentials: NodeCredentials) -> list[NodeAnswer]:
-    from lvskeeper.daemon.control.node_client import NodeClient
-
     client = NodeClient(spec, credentials)
     try:
         others = [node for node in spec.nodes if node.name != spec.own]

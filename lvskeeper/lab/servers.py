@@ -15,14 +15,12 @@ import subprocess
 from collections.abc import Sequence
 from ipaddress import IPv6Address, ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 import asyncio_dgram
+lazy from asyncio_dgram.aio import DatagramServer
 
 from lvskeeper.lab.netns import Namespace
-
-if TYPE_CHECKING:
-    from asyncio_dgram.aio import DatagramServer
 
 READY: Final = "ready"
 START_TIMEOUT: Final = 60.0

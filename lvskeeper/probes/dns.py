@@ -6,6 +6,9 @@ truncated reply is requested again over TCP (RFC 7766).
 
 from typing import Final, final
 
+lazy from dns.exception import DNSException
+lazy from dns.message import from_wire
+
 from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.dns import RCODES, TYPES, answer_code, encode_question, plain_value
 from lvskeeper.core.health.spec import CheckSpec, Dns, Phase
@@ -118,9 +121,6 @@ def load_reader() -> None:
 
 def read_values(data: bytes, kind: int) -> set[str]:
     """Return the values of the records of type *kind* in a reply. Raises :class:`ProbeError`."""
-    from dns.exception import DNSException
-    from dns.message import from_wire
-
     try:
         message = from_wire(data, ignore_trailing=True)
         return {

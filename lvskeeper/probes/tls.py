@@ -8,16 +8,14 @@ import ssl
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.certificate import not_after
 from lvskeeper.core.health.spec import Phase, Tls
 from lvskeeper.kernel.system.renewed_files import RenewedFiles
 from lvskeeper.probes.errors import EXHAUSTED, ProbeError, one_line
-
-if TYPE_CHECKING:
-    from lvskeeper.probes.protocol import ProbeProtocol
+lazy from lvskeeper.probes.protocol import ProbeProtocol
 
 RENEW_INTERVAL: Final = 2.0
 """Seconds between two looks at the files of the contexts."""

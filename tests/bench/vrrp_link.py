@@ -12,7 +12,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy import subprocess
 
 from bench.whole_daemon import tree
 from support.keepalived.program import pid_files
@@ -21,9 +22,6 @@ from support.networks.fullnat_net import namespace
 from lvskeeper.kernel.system.sockets import SO_TIMESTAMPNS, read_time_stamp
 from lvskeeper.lab import netns
 from lvskeeper.lab.netns import Namespace
-
-if TYPE_CHECKING:
-    import subprocess
 
 DEVICE: Final = "eth0"
 BRIDGE: Final = "br0"

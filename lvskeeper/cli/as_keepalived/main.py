@@ -10,6 +10,12 @@ from lvskeeper import KEEPALIVED_VERSION
 from lvskeeper.cli.as_keepalived.options import STRAY, Given, file_of, parse, passed, reading, usage
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.keepalived_rules import UMASK, to_umask
+lazy from lvskeeper.cli.as_keepalived import genhash
+lazy from lvskeeper.cli.as_keepalived.background import Background
+lazy from lvskeeper.cli.as_keepalived.pid_files import is_running, make_folders, pid_files, umask_of
+lazy from lvskeeper.cli.main import main as run_command
+lazy from lvskeeper.kernel.system.config_files import LocalFiles
+lazy from lvskeeper.observe.logs.syslog import facility
 
 FEATURES: Final = (
     "NFTABLES LVS REGEX VRRP VRRP_AUTH VRRP_VMAC JSON BFD SNMP_VRRP SNMP_CHECKER SNMP_RFCV2 "
@@ -25,8 +31,6 @@ NO_FILE: Final = 6
 def main(called: str, words: Sequence[str]) -> int:
     """Run as the program named *called* with the arguments *words*; return the exit status."""
     if called == "genhash" or words[:1] in (["-T"], ["--genhash"]):
-        from lvskeeper.cli.as_keepalived import genhash
-
         return genhash.main(words if called == "genhash" else words[1:])
     try:
         return _run(parse(words))
@@ -62,15 +66,10 @@ def _run(given: Given) -> int:
 
 
 def _lvskeeper(words: Sequence[str], **settings: object) -> int:
-    from lvskeeper.cli.main import main as run_command
-
     return run_command(words, as_keepalived=True, **settings)
 
 
 def _start(given: Given, file: Path) -> int:
-    from lvskeeper.cli.as_keepalived.background import Background
-    from lvskeeper.cli.as_keepalived.pid_files import is_running, make_folders, pid_files, umask_of
-
     if not _can_read(file):
         print(f"keepalived: cannot read the configuration file {file}", file=sys.stderr)
         return NO_FILE
@@ -107,8 +106,6 @@ def _start(given: Given, file: Path) -> int:
 
 def _can_read(file: Path) -> bool:
     """Return whether *file* can be read, or is a pattern that matches files."""
-    from lvskeeper.kernel.system.config_files import LocalFiles
-
     try:
         return any(os.access(path, os.R_OK) for path in (str(file), *LocalFiles().glob(str(file))))
     except OSError:
@@ -116,8 +113,6 @@ def _can_read(file: Path) -> bool:
 
 
 def _log_options(given: Given, temporary: Path) -> list[str]:
-    from lvskeeper.observe.logs.syslog import facility
-
     words = ["--log-compat=keepalived", "--log-format=text"]
     name = given.get("log-facility", "daemon")
     try:

@@ -5,7 +5,8 @@ import json
 import os
 import zlib
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable
 
 from lvskeeper.cli.as_keepalived.options import Given
 from lvskeeper.cli.defaults import (
@@ -16,11 +17,11 @@ from lvskeeper.cli.defaults import (
 )
 from lvskeeper.keepalived_rules import UMASK
 from lvskeeper.kernel.system.safe_paths import make_folder
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from lvskeeper.config.syntax.directive import Directive
+lazy from lvskeeper.config.syntax.directive import Directive
+lazy from lvskeeper.config.syntax.tree import parse_file
+lazy from lvskeeper.config.values.unsupported import umask
+lazy from lvskeeper.config.values.value_error import BadValueError
+lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
 RUN: Final = Path("/run")
 USUAL: Final = RUN / "keepalived.pid"
@@ -93,9 +94,6 @@ def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
     reader, writer = os.pipe()
     if not (child := os.fork()):
         try:
-            from lvskeeper.config.syntax.tree import parse_file
-            from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
-
             surroundings = local_surroundings(config_id, as_keepalived=True)
             tree = parse_file(str(file), LocalFiles(), surroundings)
             lines = [
@@ -117,9 +115,6 @@ def _read_umask(directives: "Iterable[Directive]") -> dict[str, str]:
     for block in directives:
         for line in block.children or ():
             if (block.words[0], line.words[0]) == ("global_defs", "umask") and line.words[1:]:
-                from lvskeeper.config.values.unsupported import umask
-                from lvskeeper.config.values.value_error import BadValueError
-
                 with contextlib.suppress(BadValueError):  # the start reports it
                     found["umask"] = str(umask(line.words))
     return found

@@ -4,16 +4,29 @@ import argparse
 import gc
 import os
 import sys
-from typing import TYPE_CHECKING
+lazy import json
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.reading_options import add_reading
 from lvskeeper.cli.service_view import DEFAULT, host_for, host_for_draft
 from lvskeeper.units import format_count
-
-if TYPE_CHECKING:
-    from lvskeeper.config.load import Loaded
-    from lvskeeper.config.model.config import Config
+lazy from lvskeeper.config.builder.compat import HINT
+lazy from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
+lazy from lvskeeper.config.every_node import load_for_every_node
+lazy from lvskeeper.config.lint.checks import interval_advice
+lazy from lvskeeper.config.lint.redispatch import redispatch_advice
+lazy from lvskeeper.config.lint.shared_ports import shared_port
+lazy from lvskeeper.config.lint.syn_rate import syn_rate_advice
+lazy from lvskeeper.config.lint.virtual_server import persistence_advice
+lazy from lvskeeper.config.load import Loaded, load
+lazy from lvskeeper.config.model.config import Config
+lazy from lvskeeper.daemon.compile.director import compile_director
+lazy from lvskeeper.daemon.compile.local_host import compile_regex
+lazy from lvskeeper.daemon.director.base.lip_demand import rooms_of
+lazy from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
+lazy from lvskeeper.errors import ExitStatus, OperatorError
+lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
+lazy from lvskeeper.kernel.system.sysctls import CONNTRACK_MINIMUM, read_number
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -66,13 +79,6 @@ def run(args: argparse.Namespace) -> int:
 def _check(args: argparse.Namespace) -> int:
     # Do not look for plugins of pydantic in all installed packages, unless the user wants that.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
-    # Imported late, because these imports take as long as the whole rest of a command.
-    from lvskeeper.config.every_node import load_for_every_node
-    from lvskeeper.config.load import load
-    from lvskeeper.daemon.compile.local_host import compile_regex
-    from lvskeeper.errors import ExitStatus, OperatorError
-    from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
-
     host, draft = host_for_draft(args) if args.target else (None, None)
     host = host or (None if args.elsewhere else host_for(args))
     args.file = args.file or str(DEFAULT_FILE)
@@ -114,10 +120,6 @@ def _check(args: argparse.Namespace) -> int:
 
 
 def _print_json(loaded: "Loaded", unit: str | None) -> None:
-    import json
-
-    from lvskeeper.config.diagnostics.diagnostic import as_json
-
     document = {
         "ok": loaded.config is not None,
         "unit": unit,
@@ -133,9 +135,6 @@ def _print_json(loaded: "Loaded", unit: str | None) -> None:
 
 
 def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
-    from lvskeeper.config.builder.compat import HINT
-    from lvskeeper.config.diagnostics.diagnostic import render_github, render_text
-
     render = render_github if github else render_text
     out = [render(diagnostic) for diagnostic in loaded.diagnostics]
     warnings = format_count(len(loaded.warnings), "warning")
@@ -174,26 +173,13 @@ def _counts(config: "Config") -> dict[str, int]:
 
 def _notes(loaded: "Loaded", config: "Config") -> list[str]:
     """Return the capacity of the pools in use, and advice that is no warning."""
-    from lvskeeper.config.lint.checks import interval_advice
-    from lvskeeper.config.lint.redispatch import redispatch_advice
-    from lvskeeper.config.lint.shared_ports import shared_port
-    from lvskeeper.config.lint.virtual_server import persistence_advice
-
     advice = shared_port(config), interval_advice(config.served), redispatch_advice(config)
     notes = [*filter(None, (*advice, persistence_advice(config.served)))]
     if config.vrrp and config.vrrp.instances and not (loaded.nodes or loaded.ids):
-        from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
-
         notes += peer_notes(config)
     if any(server.syn_proxy for server in config.served):
-        from lvskeeper.config.lint.syn_rate import syn_rate_advice
-        from lvskeeper.kernel.system.sysctls import CONNTRACK_MINIMUM, read_number
-
         size = read_number("net/netfilter/nf_conntrack_max") or CONNTRACK_MINIMUM
         notes += filter(None, [syn_rate_advice(config, size)])
     if not config.local_address_groups:
         return notes
-    from lvskeeper.daemon.compile.director import compile_director
-    from lvskeeper.daemon.director.base.lip_demand import rooms_of
-
     return [str(room) for room in rooms_of(compile_director(config))] + notes

@@ -5,14 +5,19 @@ import asyncio
 import socket
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.supervisor.cleanup import Mains
+lazy from lvskeeper.daemon.director.leftovers import find_leftovers, remove_leftovers
+lazy from lvskeeper.daemon.director.role import director_main
+lazy from lvskeeper.daemon.router.role import router_main
+lazy from lvskeeper.daemon.runtime.runtime_dir import read_namespaces
+lazy from lvskeeper.daemon.specs.role_name import RoleName
+lazy from lvskeeper.daemon.supervisor.cleanup import Mains, clean_up, left_behind
+lazy from lvskeeper.doctor.needs import another_daemon_runs
+lazy from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, enter_namespace
+lazy from lvskeeper.observe.logs.setup import Log, LogSettings
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -36,11 +41,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Remove the leftovers; return the exit status."""
-    from lvskeeper.daemon.runtime.runtime_dir import read_namespaces
-    from lvskeeper.daemon.specs.role_name import RoleName
-    from lvskeeper.daemon.supervisor.cleanup import clean_up, left_behind
-    from lvskeeper.kernel.system.namespace import choose_ipvs_namespace, enter_namespace
-
     roles = left_behind(args.run_dir)
     if args.vips:
         roles = tuple(name for name in roles if name is RoleName.ROUTER)
@@ -63,10 +63,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _sweep(run_dir: Path, namespace: str) -> list[str]:
     """Remove the tables and programs that no state file names; return their names."""
-    from lvskeeper.daemon.director.leftovers import find_leftovers, remove_leftovers
-    from lvskeeper.doctor.needs import another_daemon_runs
-    from lvskeeper.kernel.system.namespace import enter_namespace
-
     try:
         if namespace:
             enter_namespace(namespace)
@@ -80,17 +76,10 @@ def _sweep(run_dir: Path, namespace: str) -> list[str]:
 
 
 def _mains(run_dir: Path) -> "Mains":
-    from lvskeeper.daemon.specs.role_name import RoleName
-    from lvskeeper.observe.logs.setup import Log, LogSettings
-
     def director(sock: socket.socket) -> int:
-        from lvskeeper.daemon.director.role import director_main
-
         return director_main(sock, run_dir, Log("director", LogSettings()).emit)
 
     def router(sock: socket.socket) -> int:
-        from lvskeeper.daemon.router.role import router_main
-
         return router_main(sock, run_dir, Log("router", LogSettings()).emit)
 
     return {RoleName.DIRECTOR: director, RoleName.ROUTER: router}

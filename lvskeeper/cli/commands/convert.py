@@ -9,6 +9,14 @@ from typing import Final
 from lvskeeper.cli.reading_options import add_reading
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.errors import ExitStatus, OperatorError
+lazy from lvskeeper.config.builder.secrets import without_secrets
+lazy from lvskeeper.config.convert import Snapshot, convert, form_of, verify
+lazy from lvskeeper.config.diagnostics.diagnostic import render_text
+lazy from lvskeeper.config.load import build_and_check
+lazy from lvskeeper.config.syntax.tree import parse_file
+lazy from lvskeeper.config.syntax.write_text import WriteError
+lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
+lazy from lvskeeper.probes.pcre import compiled
 
 FORMS: Final = ("keepalived", "yaml")
 
@@ -40,15 +48,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Convert the file; return the exit status."""
-    from lvskeeper.config.builder.secrets import without_secrets
-    from lvskeeper.config.convert import Snapshot, convert, form_of, verify
-    from lvskeeper.config.diagnostics.diagnostic import render_text
-    from lvskeeper.config.load import build_and_check
-    from lvskeeper.config.syntax.tree import parse_file
-    from lvskeeper.config.syntax.write_text import WriteError
-    from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
-    from lvskeeper.probes.pcre import compiled
-
     form = _form(args, form_of)
     files = LocalFiles()
     tree = parse_file(args.file, files, local_surroundings(args.config_id))

@@ -5,6 +5,8 @@ import os
 import sys
 
 from lvskeeper.errors import ExitStatus, OperatorError
+lazy from lvskeeper.lab.frr import need_frr
+lazy from lvskeeper.lab.vm.runner import run_where_ipvs_is
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -28,11 +30,7 @@ def run(args: argparse.Namespace) -> int:
             status=ExitStatus.PERMISSION,
             hint="Run `sudo lvskeeper demo`.",
         )
-    from lvskeeper.lab.vm.runner import run_where_ipvs_is
-
     if args.act == "cluster":
-        from lvskeeper.lab.frr import need_frr
-
         need_frr()
     acts = [args.act] if args.act else ["director", "pair"]
     warm = [sys.executable, "-m", "lvskeeper.lab.warm_server"]

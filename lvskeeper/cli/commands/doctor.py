@@ -5,22 +5,44 @@ import sys
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterator
+
+lazy import msgspec
 
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.output import add_output, print_json, use_colors
 from lvskeeper.cli.reading_options import add_reading, load_options
 from lvskeeper.cli.service_view import DEFAULT, host_for
 from lvskeeper.errors import ExitStatus, OperatorError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.daemon.compile.local_host import LocalHost
-    from lvskeeper.daemon.compile.service import Service
-    from lvskeeper.daemon.ipc.channel import Loaded
-    from lvskeeper.doctor.findings import Finding, Needs
+lazy from lvskeeper.cli.client import Client
+lazy from lvskeeper.cli.outdated import outdated
+lazy from lvskeeper.config.diagnostics.codes import Code
+lazy from lvskeeper.daemon.compile.load import load_file
+lazy from lvskeeper.daemon.compile.local_host import LocalHost
+lazy from lvskeeper.daemon.compile.service import Service
+lazy from lvskeeper.daemon.ipc.channel import Loaded
+lazy from lvskeeper.daemon.ipc.requests import NOTHING
+lazy from lvskeeper.daemon.specs.bfd import BfdSpec
+lazy from lvskeeper.daemon.specs.director import DirectorSpec
+lazy from lvskeeper.daemon.specs.director_message import read_director
+lazy from lvskeeper.daemon.specs.router import RouterSpec
+lazy from lvskeeper.daemon.specs.snmp import SnmpSpec
+lazy from lvskeeper.doctor.daemon import restarts, running
+lazy from lvskeeper.doctor.findings import (
+    Finding,
+    Grade,
+    Needs,
+    merged,
+    note,
+    ok,
+    problem,
+    render,
+    warning,
+)
+lazy from lvskeeper.doctor.needs import examine, needs_of
+lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
+lazy from lvskeeper.observe.status.problem_list import of_mistake
 
 ADVERT_TIMEOUT: Final = 3.0
 """Seconds to wait for adverts: most masters send one every second."""
@@ -55,10 +77,6 @@ def run(args: argparse.Namespace) -> int:
     named = args.file is not None
     host = host_for(args)
     parts = _needs(args, host, named=named)
-    from lvskeeper.doctor.findings import Grade, merged, ok, problem, render
-    from lvskeeper.doctor.needs import examine
-    from lvskeeper.kernel.system.namespace import inside_ipvs_namespace
-
     found = []
     for needs, namespace in parts or ():
         with inside_ipvs_namespace(namespace):
@@ -95,11 +113,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
     """Yield what a running daemon and systemd report."""
-    from lvskeeper.cli.client import Client
-    from lvskeeper.cli.outdated import outdated
-    from lvskeeper.doctor.daemon import restarts, running
-    from lvskeeper.doctor.findings import problem, warning
-
     age, client = None, Client(run_dir)
     try:
         snapshot = client.snapshot()
@@ -121,22 +134,8 @@ def _needs(
 
     If IPVS has a network namespace of its own, its needs come separately, with that namespace.
     """
-    from lvskeeper.doctor.findings import Needs, note
-
     if not (named or _exists(Path(args.file))):
         return [(Needs(), None)]
-    import msgspec
-
-    from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.daemon.compile.load import load_file
-    from lvskeeper.daemon.ipc.requests import NOTHING
-    from lvskeeper.daemon.specs.bfd import BfdSpec
-    from lvskeeper.daemon.specs.director import DirectorSpec
-    from lvskeeper.daemon.specs.director_message import read_director
-    from lvskeeper.daemon.specs.router import RouterSpec
-    from lvskeeper.daemon.specs.snmp import SnmpSpec
-    from lvskeeper.doctor.needs import needs_of
-
     read = partial(load_file, str(args.file), load_options(args))
     loaded = read(host=host)
     diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
@@ -148,8 +147,6 @@ def _needs(
         return None
     namespaces = loaded.namespaces
     if namespaces.daemon:
-        from lvskeeper.kernel.system.namespace import enter_namespace
-
         enter_namespace(namespaces.daemon)
     director = read_director(loaded.spec)
     router = None
@@ -198,10 +195,6 @@ def _needs(
 
 def _of_file(loaded: "Loaded") -> "Iterator[Finding]":
     """Yield what ``check`` has found, unless another finding has it."""
-    from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.doctor.findings import note, problem, warning
-    from lvskeeper.observe.status.problem_list import of_mistake
-
     diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
     of_machine = _with_code(diagnostics, Code.INTERFACE_KIND, Code.NO_SOURCE, Code.NO_GROUP)
     for text in of_machine:

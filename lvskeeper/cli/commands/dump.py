@@ -8,6 +8,10 @@ from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.defaults import add_state_dir, state_dir_of
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus
+lazy from lvskeeper.observe.logs.event_store import recordings
+lazy from lvskeeper.observe.status.text_table import render_table
+lazy from lvskeeper.observe.views.recording import read_flight
+lazy from lvskeeper.observe.views.snapshot import RecordingView
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,8 +33,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Request the recording and print its path; return the exit status."""
-    from lvskeeper.observe.views.snapshot import RecordingView
-
     if args.list:
         return _list(args)
     view = Client(args.run_dir).post("/recordings", {}, RecordingView)
@@ -42,10 +44,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _list(args: argparse.Namespace) -> int:
-    from lvskeeper.observe.logs.event_store import recordings
-    from lvskeeper.observe.status.text_table import render_table
-    from lvskeeper.observe.views.recording import read_flight
-
     paths = {path.name: path for path in recordings(args.run_dir)}
     if folder := state_dir_of(args):
         # Members of the control socket's group may read the runtime directory, but not this one.

@@ -6,19 +6,17 @@ import re
 import sys
 import time
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 from urllib.parse import urlencode
+lazy from collections.abc import Iterable
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.defaults import add_state_dir, state_dir_of
 from lvskeeper.cli.moments import FORMS, moment
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.logs.values import format_value
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from lvskeeper.observe.events.event_ring import Entry, EventsView
+lazy from lvskeeper.observe.events.event_ring import Entry, EventsView
+lazy from lvskeeper.observe.logs.event_store import stored_events
 
 LEVELS: Final = ("error", "warning", "notice", "info", "debug")
 LAST: Final = 20
@@ -99,8 +97,6 @@ def _read_all(client: Client) -> "tuple[EventsView, list[Entry]]":
 
 def _read_period(client: Client, args: argparse.Namespace) -> "tuple[EventsView, list[Entry]]":
     """Return the matching events on the disk and in the daemon, and the daemon's last answer."""
-    from lvskeeper.observe.events.event_ring import EventsView
-
     since, until = _period(args)
     kept = {(entry.time, entry.number): entry for entry in _stored(args)}
     try:
@@ -136,8 +132,6 @@ def _period(args: argparse.Namespace) -> tuple[float, float]:
 
 
 def _stored(args: argparse.Namespace) -> "list[Entry]":
-    from lvskeeper.observe.logs.event_store import stored_events
-
     folder = state_dir_of(args)
     try:
         return [*stored_events(folder)] if folder else []
@@ -176,8 +170,6 @@ def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> Non
 
 
 def _read(client: Client, **fields: float) -> "EventsView":
-    from lvskeeper.observe.events.event_ring import EventsView
-
     return client.get(f"/events?{urlencode(fields)}", EventsView)
 
 

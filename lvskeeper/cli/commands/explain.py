@@ -4,20 +4,25 @@ import argparse
 import re
 import sys
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable
+
+lazy from msgspec.structs import replace
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.explain import read_examples
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.observe.status.explain import Explanation
-    from lvskeeper.observe.views.director import VirtualView
-    from lvskeeper.observe.views.snapshot import Snapshot
+lazy from lvskeeper.config.diagnostics.codes import Code, find_code, suggest_codes
+lazy from lvskeeper.config.reference.codes import explain
+lazy from lvskeeper.observe.status.explain import Explanation, explain_server, explain_virtual
+lazy from lvskeeper.observe.status.explain_vrrp import explain_instance
+lazy from lvskeeper.observe.status.problem_list import list_problems
+lazy from lvskeeper.observe.status.problem_text import problem_lines, verdict
+lazy from lvskeeper.observe.status.text_bfd import explain_session
+lazy from lvskeeper.observe.status.virtual_names import names_of
+lazy from lvskeeper.observe.views.director import VirtualView
+lazy from lvskeeper.observe.views.snapshot import Snapshot
 
 KINDS: Final = {
     "vs": "virtual server",
@@ -66,9 +71,6 @@ def run(args: argparse.Namespace) -> int:
 
 def explain_problems(snapshot: "Snapshot", output: str) -> int:
     """Print all problems of *snapshot*."""
-    from lvskeeper.observe.status.problem_list import list_problems
-    from lvskeeper.observe.status.problem_text import problem_lines, verdict
-
     problems = list_problems(snapshot)
     if output == "json":
         names = ("subject", "text", "cause", "lasted", "effect", "step")
@@ -111,11 +113,6 @@ def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
 
 def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Iterable[Explanation]":
     """Yield the explanation of each thing of *kind*, a key of :data:`KINDS`, and *name*."""
-    from msgspec.structs import replace
-
-    from lvskeeper.observe.status.problem_list import list_problems
-    from lvskeeper.observe.status.problem_text import problem_lines
-
     problems = None
     for subject, explanation in _explain_things(snapshot, kind, name, now):
         problems = list_problems(snapshot) if problems is None else problems
@@ -127,10 +124,6 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
 def _explain_things(
     snapshot: "Snapshot", kind: str, name: str, now: float
 ) -> "Iterable[tuple[str, Explanation]]":
-    from lvskeeper.observe.status.explain import explain_server, explain_virtual
-    from lvskeeper.observe.status.explain_vrrp import explain_instance
-    from lvskeeper.observe.status.virtual_names import names_of
-
     router, director = snapshot.router, snapshot.director
     if kind == "instance" and router is not None:
         for instance in router.instances:
@@ -166,8 +159,6 @@ def _wellness(virtual: "VirtualView") -> tuple[bool, bool]:
 def _explain_sessions(
     snapshot: "Snapshot", name: str, now: float
 ) -> "Iterable[tuple[str, Explanation]]":
-    from lvskeeper.observe.status.text_bfd import explain_session
-
     bfd = snapshot.bfd
     if bfd:
         for session in bfd.sessions:
@@ -176,9 +167,6 @@ def _explain_sessions(
 
 
 def _explain_codes(codes: list[str], output: str) -> int:
-    from lvskeeper.config.diagnostics.codes import find_code, suggest_codes
-    from lvskeeper.config.reference.codes import explain
-
     examples = read_examples()
     found: list[Code] = []
     status = ExitStatus.OK

@@ -5,15 +5,18 @@ import sys
 import time
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from prometheus_client.parser import text_string_to_metric_families
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.daemon.runtime.saved_file import write_whole
 from lvskeeper.errors import ExitStatus, OperatorError
-
-if TYPE_CHECKING:
-    from lvskeeper.kernel.ipvs.proc import IpvsTraffic
+lazy from lvskeeper.daemon.runtime.runtime_dir import read_namespaces
+lazy from lvskeeper.kernel.ipvs.proc import IpvsTraffic, read_traffic
+lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
+lazy from lvskeeper.observe.metrics.exposition import expose
+lazy from lvskeeper.observe.metrics.metric import Facts, Suite
 
 NAMES = ("keepalived", "node")
 
@@ -53,9 +56,6 @@ def run(args: argparse.Namespace) -> int:
         if args.textfile is not None:
             _write(args.textfile, b"")
         raise
-    from lvskeeper.observe.metrics.exposition import expose
-    from lvskeeper.observe.metrics.metric import Facts, Suite
-
     suites = {"keepalived": Suite.KEEPALIVED, "node": Suite.NODE}
     facts = Facts(snapshot, time.monotonic(), _traffic(args.run_dir))
     text = expose(facts, (Suite.OWN, *(suites[name] for name in args.names)))
@@ -70,10 +70,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _traffic(run_dir: Path) -> "IpvsTraffic | None":
     """Return the traffic in the network namespace of the daemon's IPVS, None if it is unknown."""
-    from lvskeeper.daemon.runtime.runtime_dir import read_namespaces
-    from lvskeeper.kernel.ipvs.proc import read_traffic
-    from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
-
     with suppress(OperatorError):  # only root can enter another namespace
         namespaces = read_namespaces(run_dir)
         if namespaces.daemon:
@@ -84,8 +80,6 @@ def _traffic(run_dir: Path) -> "IpvsTraffic | None":
 
 
 def _samples(text: str) -> list[dict[str, object]]:
-    from prometheus_client.parser import text_string_to_metric_families
-
     return [
         {"name": sample.name, "labels": sample.labels, "value": sample.value}
         for family in text_string_to_metric_families(text)

@@ -7,9 +7,11 @@ from collections import Counter
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy from collections.abc import Sequence
+lazy from typing import TypeAlias
 
 from msgspec.structs import asdict
+lazy import msgspec
 
 from lvskeeper.cli.client import Client
 from lvskeeper.cli.commands.check import add_file
@@ -18,21 +20,35 @@ from lvskeeper.cli.reading_options import add_reading, load_options
 from lvskeeper.cli.service_view import host_for
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.units import format_count
+lazy from lvskeeper.cli.commands.rehearse import read_nodes
+lazy from lvskeeper.config.diagnostics.codes import Code
+lazy from lvskeeper.daemon.compile.load import load_file
+lazy from lvskeeper.daemon.compile.local_host import LocalHost
+lazy from lvskeeper.daemon.ipc.requests import NOTHING
+lazy from lvskeeper.daemon.planning.bfd_reload import compare_bfd
+lazy from lvskeeper.daemon.planning.change import SUMMARIES, Change, Effect
+lazy from lvskeeper.daemon.planning.director_reload import compare_director
+lazy from lvskeeper.daemon.planning.director_start import is_idle, plan
+lazy from lvskeeper.daemon.planning.notes import notes
+lazy from lvskeeper.daemon.planning.router_reload import compare_router
+lazy from lvskeeper.daemon.planning.router_start import kept_addresses, plan_router
+lazy from lvskeeper.daemon.rehearsal.files import nodes_of
+lazy from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
+lazy from lvskeeper.daemon.rehearsal.report import worse
+lazy from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
+lazy from lvskeeper.daemon.router.addresses.own_addresses import why_kept
+lazy from lvskeeper.daemon.specs.bfd import BfdSpec
+lazy from lvskeeper.daemon.specs.common import Namespaces
+lazy from lvskeeper.daemon.specs.director import DirectorSpec
+lazy from lvskeeper.daemon.specs.director_message import read_director
+lazy from lvskeeper.daemon.specs.router import RouterSpec
+lazy from lvskeeper.doctor.network import programs_here
+lazy from lvskeeper.kernel.ipvs.client import IpvsClient
+lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
+lazy from lvskeeper.observe.views.router import InstanceView
 
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from typing import TypeAlias
-
-    from lvskeeper.daemon.compile.local_host import LocalHost
-    from lvskeeper.daemon.planning.change import Change
-    from lvskeeper.daemon.specs.bfd import BfdSpec
-    from lvskeeper.daemon.specs.common import Namespaces
-    from lvskeeper.daemon.specs.director import DirectorSpec
-    from lvskeeper.daemon.specs.router import RouterSpec
-    from lvskeeper.observe.views.router import InstanceView
-
-    Specs: TypeAlias = tuple[DirectorSpec, RouterSpec | None, Namespaces, BfdSpec | None]
-    """The specs that a file gives to the roles, and its network namespaces."""
+Specs: TypeAlias = tuple[DirectorSpec, RouterSpec | None, Namespaces, BfdSpec | None]
+"""The specs that a file gives to the roles, and its network namespaces."""
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -119,15 +135,6 @@ def _load(
     With *host*, also check the file against this machine. Errors from that check fail a reload but
     not a start, and are appended to *refusals*.
     """
-    import msgspec
-
-    from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.daemon.compile.load import load_file
-    from lvskeeper.daemon.ipc.requests import NOTHING
-    from lvskeeper.daemon.specs.bfd import BfdSpec
-    from lvskeeper.daemon.specs.director_message import read_director
-    from lvskeeper.daemon.specs.router import RouterSpec
-
     read = partial(load_file, file, load_options(args))
     loaded = read(host=host)
     if loaded.errors and host is not None:
@@ -149,12 +156,6 @@ def _load(
 
 def _failures(args: argparse.Namespace) -> list[str]:
     """Return the mistakes that a rehearsal finds, or what becomes worse than with the old file."""
-    from lvskeeper.cli.commands.rehearse import read_nodes
-    from lvskeeper.daemon.rehearsal.files import nodes_of
-    from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
-    from lvskeeper.daemon.rehearsal.report import worse
-    from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
-
     paths = [args.file, *args.peer]
     files = read_nodes(paths, (), compat=bool(args.compat), first=args.config_id)
     if errors := [str(error) for file in files for error in file.loaded.errors]:
@@ -181,11 +182,6 @@ def _count_running(run_dir: Path) -> int:
 
 
 def _compare(before: "Specs", after: "Specs") -> "list[Change]":
-    from lvskeeper.daemon.planning.bfd_reload import compare_bfd
-    from lvskeeper.daemon.planning.change import Change, Effect
-    from lvskeeper.daemon.planning.director_reload import compare_director
-    from lvskeeper.daemon.planning.router_reload import compare_router
-
     changes = compare_director(before[0], after[0]) + compare_router(before[1], after[1])
     changes += compare_bfd(before[3], after[3])
     old, new = before[2], after[2]
@@ -199,14 +195,6 @@ def _of_kernel(
     specs: "Specs", run_dir: Path, state_dir: Path | None
 ) -> "tuple[list[Change], list[str]]":
     """Return the changes to this kernel, and notes about them."""
-    from lvskeeper.daemon.planning.director_start import is_idle, plan
-    from lvskeeper.daemon.planning.notes import notes
-    from lvskeeper.daemon.planning.router_start import kept_addresses, plan_router
-    from lvskeeper.daemon.router.addresses.own_addresses import why_kept
-    from lvskeeper.doctor.network import programs_here
-    from lvskeeper.kernel.ipvs.client import IpvsClient
-    from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
-
     spec, router, namespaces, _ = specs
     if namespaces.daemon:
         enter_namespace(namespaces.daemon)
@@ -241,8 +229,6 @@ def _print_text(changes: "Sequence[Change]", *, of_kernel: bool) -> None:
         there = "the kernel is as configured" if of_kernel else "a reload would change nothing"
         print(f"nothing to do: {there}")
         return
-    from lvskeeper.daemon.planning.change import SUMMARIES
-
     counts = Counter(change.impact for change in done)
     noticed = [
         f"{counts[effect]} {plural if counts[effect] > 1 else singular}"

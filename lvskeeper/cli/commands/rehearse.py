@@ -6,19 +6,32 @@ import os
 import sys
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.output import print_json
 from lvskeeper.cli.reading_options import add_leniency
 from lvskeeper.errors import ExitStatus
 from lvskeeper.units import format_count
-
-if TYPE_CHECKING:
-    from lvskeeper.config.diagnostics.diagnostic import Diagnostic
-    from lvskeeper.config.load import Loaded
-    from lvskeeper.daemon.rehearsal.files import NodeFile
-    from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
+lazy from lvskeeper.config.builder.compat import HINT
+lazy from lvskeeper.config.diagnostics.diagnostic import (
+    Diagnostic,
+    as_json,
+    render_github,
+    render_text,
+)
+lazy from lvskeeper.config.load import Loaded, load
+lazy from lvskeeper.daemon.rehearsal import report
+lazy from lvskeeper.daemon.rehearsal.files import (
+    NodeFile,
+    load_nodes,
+    nodes_of,
+    unsimulated,
+    unused_conditions,
+)
+lazy from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
+lazy from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
+lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
 PROGRESS_INTERVAL: Final = 2.0
 """Seconds between two lines about the progress."""
@@ -80,9 +93,6 @@ def read_nodes(
 ) -> "list[NodeFile]":
     """Return what the nodes read from *paths* on any machine; see ``load_nodes``."""
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
-    from lvskeeper.config.load import load
-    from lvskeeper.daemon.rehearsal.files import load_nodes
-    from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
     def read(path: str, node: str) -> "Loaded":
         return load(
@@ -97,11 +107,6 @@ def read_nodes(
 
 
 def _rehearse(files: "list[NodeFile]", args: argparse.Namespace) -> int:
-    from lvskeeper.config.builder.compat import HINT
-    from lvskeeper.daemon.rehearsal.files import nodes_of, unsimulated, unused_conditions
-    from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
-    from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
-
     errors = {str(error): error for file in files for error in file.loaded.errors}
     if errors:
         notes = [HINT] if any(file.loaded.relaxable for file in files) else []
@@ -128,8 +133,6 @@ def _unplayed(
     notes: Sequence[str] = (),
     errors: "Sequence[Diagnostic]" = (),
 ) -> int:
-    from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
-
     if args.format == "json":
         found = {
             "notes": [*notes, reason],
@@ -144,9 +147,6 @@ def _unplayed(
 
 
 def _print(rehearsal: "Rehearsal", args: argparse.Namespace) -> None:
-    from lvskeeper.config.diagnostics.diagnostic import render_github
-    from lvskeeper.daemon.rehearsal import report
-
     if args.format == "json":
         print_json({"ok": True, "errors": 0} | report.document(rehearsal))
         return

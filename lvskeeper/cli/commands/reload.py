@@ -14,6 +14,9 @@ from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView
 from lvskeeper.units import format_count, format_duration
+lazy from lvskeeper.observe.problem_kinds import Cost, ProblemKind
+lazy from lvskeeper.observe.status.problem_list import list_problems
+lazy from lvskeeper.observe.status.problem_text import problem_lines
 
 RELOAD_TIMEOUT: Final = 320.0
 """Seconds to wait; the daemon gives up earlier."""
@@ -105,10 +108,6 @@ def _print(view: ReloadView, *, refused: bool, waits: bool) -> None:
 
 def _print_outages(client: Client) -> None:
     """Print what stops clients or scrapes besides real servers, whatever has caused it."""
-    from lvskeeper.observe.problem_kinds import Cost, ProblemKind
-    from lvskeeper.observe.status.problem_list import list_problems
-    from lvskeeper.observe.status.problem_text import problem_lines
-
     with contextlib.suppress(OperatorError):
         stopping = [
             problem

@@ -4,18 +4,16 @@ import argparse
 import json
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable, Iterator
 
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
-
-    from lvskeeper.core.vrrp.recording import Segment
-    from lvskeeper.core.vrrp.replay import Step
-    from lvskeeper.observe.views.probe_records import ProbeRecord
-    from lvskeeper.observe.views.recording import Flight
+lazy from lvskeeper.core.vrrp.recording import Segment
+lazy from lvskeeper.core.vrrp.replay import Step, differences, replay
+lazy from lvskeeper.observe.views.probe_records import ProbeRecord
+lazy from lvskeeper.observe.views.recording import Flight, read_flight
+lazy from lvskeeper.units import format_address
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -36,8 +34,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Show the recording; return the exit status."""
-    from lvskeeper.observe.views.recording import read_flight
-
     try:
         flight = read_flight(args.file)
     except (OSError, ValueError, EOFError) as error:
@@ -58,8 +54,6 @@ class _Replayed:
     """A segment of the recording, and its second run."""
 
     def __init__(self, segment: "Segment") -> None:
-        from lvskeeper.core.vrrp.replay import differences, replay
-
         self.start: Final = segment.start.at
         self.recorded: Final = len(segment.changes)
         self.steps: Final = replay(segment)
@@ -154,8 +148,6 @@ def _print_text(
 
 
 def _input(step: "Step") -> str:
-    from lvskeeper.units import format_address
-
     recorded = step.input
     if recorded.advert is not None:
         return (

@@ -6,13 +6,14 @@ import os
 import subprocess
 import sys
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
-
-if TYPE_CHECKING:
-    from lvskeeper.cli.what_runs import Installation
+lazy from lvskeeper.cli.main import main as lvskeeper
+lazy from lvskeeper.cli.what_runs import Installation, what_runs
+lazy from lvskeeper.daemon.compile.service import read_state
+lazy from lvskeeper.daemon.runtime.runtime_dir import set_keep_mark, take_keep_mark
+lazy from lvskeeper.daemon.runtime.spare_dir import dir_in_use
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -28,8 +29,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Restart; return the exit status."""
-    from lvskeeper.cli.what_runs import what_runs
-
     if os.geteuid() != 0:
         raise OperatorError("it needs root", status=ExitStatus.PERMISSION, hint="Run it as root.")
     installation = what_runs()
@@ -46,9 +45,6 @@ def run(args: argparse.Namespace) -> int:
 
 def restart(installation: "Installation", program: str) -> None:
     """Restart the unit with *program* if this version accepts the file; raise ``OperatorError``."""
-    from lvskeeper.cli.main import main as lvskeeper
-    from lvskeeper.daemon.compile.service import read_state
-
     test = ["run", *installation.options, "--config-test"]
     if lvskeeper(test, as_keepalived=installation.as_keepalived) != ExitStatus.OK:
         goes_on = "; the running daemon goes on" if installation.runs_in_unit else ""
@@ -69,9 +65,6 @@ def restart(installation: "Installation", program: str) -> None:
 @contextlib.contextmanager
 def keeping_services(installation: "Installation") -> Iterator[None]:
     """Make a daemon that stops within the ``with`` block leave its services in the kernel."""
-    from lvskeeper.daemon.runtime.runtime_dir import set_keep_mark, take_keep_mark
-    from lvskeeper.daemon.runtime.spare_dir import dir_in_use
-
     run_dir = dir_in_use(installation.run_dir)
     try:
         if installation.runs_in_unit:

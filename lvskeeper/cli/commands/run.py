@@ -7,7 +7,8 @@ import os
 import socket
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TextIO, cast
+from typing import Final, TextIO, cast
+lazy from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -18,12 +19,19 @@ from lvskeeper.cli.service_view import host_for
 from lvskeeper.daemon.runtime.spare_dir import dir_for_start, is_read_only
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.safe_paths import write_file
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    from lvskeeper.daemon.specs.role_name import RoleName
-    from lvskeeper.observe.logs.setup import Log, LogSettings
+lazy from lvskeeper.daemon.bfd.role import bfd_main
+lazy from lvskeeper.daemon.compile.load import load_file
+lazy from lvskeeper.daemon.planning.dry_run import dry_run_main
+lazy from lvskeeper.daemon.router.role import router_main
+lazy from lvskeeper.daemon.runtime.first_process import fork_daemon
+lazy from lvskeeper.daemon.runtime.fork import name_process
+lazy from lvskeeper.daemon.runtime.runtime_dir import remove_pid_file, write_pid_file
+lazy from lvskeeper.daemon.specs.role_name import RoleName
+lazy from lvskeeper.observe.events.event import Level
+lazy from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
+lazy from lvskeeper.observe.logs.render import Compat, LogFormat
+lazy from lvskeeper.observe.logs.setup import Log, LogSettings
+lazy from lvskeeper.observe.logs.syslog import facility
 
 LOG_TIMEOUT: Final = 1.0
 """Seconds to write the last lines at the end, if the reader of the log is slow."""
@@ -43,14 +51,9 @@ def run(args: argparse.Namespace) -> int:
             "--dry-run has no VRRP, and -P serves only VRRP", status=ExitStatus.CONFIG
         )
     if os.getpid() == 1:
-        from lvskeeper.daemon.runtime.first_process import fork_daemon
-
         fork_daemon()
     if not args.log_file:
         return _serve(args, -1, None)
-    from lvskeeper.daemon.runtime.fork import name_process
-    from lvskeeper.observe.logs.log_file import LogFile, await_writer, start_writer
-
     file = LogFile(args.log_file, args.report_mode)
     writer, pid = start_writer(file, lambda: name_process("log"))
     try:
@@ -114,22 +117,16 @@ def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | Non
         ))  # fmt: skip
 
     def dry_run(sock: socket.socket) -> int:
-        from lvskeeper.daemon.planning.dry_run import dry_run_main
-
         return _play("director", settings, None, lambda log: dry_run_main(
             sock, args.run_dir, log.emit
         ))  # fmt: skip
 
     def router(sock: socket.socket) -> int:
-        from lvskeeper.daemon.router.role import router_main
-
         return _play("router", settings, args.vrrp_pid, lambda log: router_main(
             sock, args.run_dir, log.emit, bfd_pairs[RoleName.ROUTER][1], to_checks
         ))  # fmt: skip
 
     def bfd(sock: socket.socket) -> int:
-        from lvskeeper.daemon.bfd.role import bfd_main
-
         ends = {name: pair[0] for name, pair in bfd_pairs.items()}
         return _play("bfd", settings, args.bfd_pid, lambda log: bfd_main(sock, ends, log.emit))
 
@@ -185,9 +182,6 @@ def _play(
     role: str, settings: "LogSettings", pid_file: Path | None, work: "Callable[[Log], int]"
 ) -> int:
     """Run *role* in this process, with its log and its pid file."""
-    from lvskeeper.daemon.runtime.runtime_dir import remove_pid_file, write_pid_file
-    from lvskeeper.observe.logs.setup import Log
-
     log = Log(role, settings)
     with contextlib.suppress(OperatorError):  # serve even without a pid file
         write_pid_file(pid_file)
@@ -210,11 +204,6 @@ def _only(args: argparse.Namespace, director: "RoleName", router: "RoleName") ->
 
 
 def _log_settings(args: argparse.Namespace, writer: int) -> "LogSettings":
-    from lvskeeper.observe.events.event import Level
-    from lvskeeper.observe.logs.render import Compat, LogFormat
-    from lvskeeper.observe.logs.setup import LogSettings
-    from lvskeeper.observe.logs.syslog import facility
-
     compat = {
         None: Compat.OFF, "keepalived": Compat.BESIDE, "keepalived-only": Compat.INSTEAD,
     }[args.log_compat]  # fmt: skip
@@ -231,8 +220,6 @@ def _log_settings(args: argparse.Namespace, writer: int) -> "LogSettings":
 
 def _test(args: argparse.Namespace) -> int:
     """Examine what ``check`` examines; like ``keepalived -t``, print nothing about a good file."""
-    from lvskeeper.daemon.compile.load import load_file
-
     options = replace(load_options(args), namespace=args.namespace)
     loaded = load_file(str(args.file), options, host=host_for(args))
     report = loaded.report

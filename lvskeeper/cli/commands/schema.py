@@ -4,6 +4,7 @@ import argparse
 import json
 
 from lvskeeper.errors import ExitStatus
+lazy from lvskeeper.config.reference.schema import schema
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -23,8 +24,6 @@ def run(_args: argparse.Namespace) -> int:
 
 def render() -> str:
     """Return the schema as text, one keyword per line."""
-    from lvskeeper.config.reference.schema import schema
-
     return _dump(schema(), "") + "\n"
 
 

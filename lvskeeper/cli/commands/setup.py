@@ -14,6 +14,9 @@ from lvskeeper.cli.defaults import DEFAULT_FILE
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.safe_paths import make_folder, remove, write_file
+lazy from lvskeeper.daemon.compile.service import HIDDEN, LOCAL, PACKAGED, UNIT, Service
+lazy from lvskeeper.kernel.bpf.loader import SOCKET_UNIT
+lazy from lvskeeper.kernel.system.weak_place import weak_place
 
 _PACKAGE: Final = Path(__file__).parents[2]
 _PREFIX: Final = Path("/usr/local/lib")
@@ -52,9 +55,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Install or remove the service; return the exit status."""
-    from lvskeeper.daemon.compile.service import LOCAL, PACKAGED, UNIT
-    from lvskeeper.kernel.bpf.loader import SOCKET_UNIT
-
     if os.geteuid() != 0:
         raise OperatorError("it needs root", status=ExitStatus.PERMISSION, hint="Run it as root.")
     if not Path("/run/systemd/system").is_dir():
@@ -132,9 +132,6 @@ def _make_user_and_folders() -> None:
 
 def _require_usable(path: Path) -> None:
     """Refuse a file that the service cannot use, or that others could change for the loader."""
-    from lvskeeper.daemon.compile.service import HIDDEN, Service
-    from lvskeeper.kernel.system.weak_place import weak_place
-
     # Check as an arbitrary user: the service's user does not exist yet, and the loader gets a
     # different user each time.
     anybody = Service("daemon", hidden=sum(HIDDEN.values(), ()))

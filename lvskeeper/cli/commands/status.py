@@ -3,16 +3,24 @@
 import argparse
 import sys
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterable
+
+lazy import msgspec
+lazy from msgspec.structs import asdict
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.errors import ExitStatus, OperatorError
-
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from lvskeeper.observe.views.nodes import ClusterView
-    from lvskeeper.observe.views.snapshot import Snapshot
+lazy from lvskeeper.cli.orders import duration
+lazy from lvskeeper.cli.outdated import outdated, unloaded_files
+lazy from lvskeeper.cli.output import print_json
+lazy from lvskeeper.cli.waiting import wait_until_none
+lazy from lvskeeper.observe.problem_kinds import ProblemKind
+lazy from lvskeeper.observe.status.readiness import HANDED_OVER, obstacles
+lazy from lvskeeper.observe.status.text import SECTIONS, is_master, is_serving, render_status
+lazy from lvskeeper.observe.status.text_nodes import render_cluster
+lazy from lvskeeper.observe.views.nodes import ClusterView
+lazy from lvskeeper.observe.views.snapshot import Snapshot
 
 PARTS: Final = (
     "vs", "rs", "vrrp", "bfd", "checks", "overrides", "drains", "access", "denials", "lips", "sync",
@@ -81,15 +89,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _duration(text: str) -> float:
-    from lvskeeper.cli.orders import duration
-
     return duration(text)
 
 
 def _kind(text: str) -> str:
-    from lvskeeper.observe.problem_kinds import ProblemKind
-    from lvskeeper.observe.status.readiness import HANDED_OVER
-
     if text not in (labels := [HANDED_OVER, *(kind.label for kind in ProblemKind)]):
         raise argparse.ArgumentTypeError(f"'{text}' is none of {', '.join(labels)}")
     return text
@@ -117,10 +120,6 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _is_ready(client: Client, args: argparse.Namespace) -> bool:
-    from lvskeeper.cli.output import print_json
-    from lvskeeper.cli.waiting import wait_until_none
-    from lvskeeper.observe.status.readiness import obstacles
-
     until = time.monotonic() + args.limit
     found = wait_until_none(lambda: obstacles(client.snapshot(), args.ignore), until)
     if args.output == "json":
@@ -131,8 +130,6 @@ def _is_ready(client: Client, args: argparse.Namespace) -> bool:
 
 
 def _answer(snapshot: "Snapshot", instance: str | None, virtual: str | None) -> int:
-    from lvskeeper.observe.status.text import is_master, is_serving
-
     yes = True
     for name, fetch, role, view in (
         (instance, is_master, "router", snapshot.router),
@@ -174,8 +171,6 @@ def _show(client: Client, args: argparse.Namespace) -> int:
 
 
 def _show_cluster(client: Client, args: argparse.Namespace) -> int:
-    from lvskeeper.observe.views.nodes import ClusterView
-
     view = client.get("/cluster", ClusterView)
     sys.stdout.write(_cluster_text(view, args))
     silent = any(node.view is None for node in view.nodes)
@@ -184,27 +179,17 @@ def _show_cluster(client: Client, args: argparse.Namespace) -> int:
 
 def _cluster_text(view: "ClusterView", args: argparse.Namespace) -> str:
     if args.output == "json":
-        import msgspec
-
         return msgspec.json.format(msgspec.json.encode(view), indent=2).decode() + "\n"
-    from lvskeeper.observe.status.text_nodes import render_cluster
-
     return render_cluster(view, wide=args.output == "wide")
 
 
 def _text(client: Client, snapshot: "Snapshot", args: argparse.Namespace) -> str:
-    from lvskeeper.observe.status.text import SECTIONS, render_status
-
     now = time.monotonic()
     wide = args.output == "wide"
     if args.output == "json":
-        import msgspec
-
         shown = msgspec.json.encode(_part(client, snapshot, args.part))
         return msgspec.json.format(shown, indent=2).decode() + "\n"
     if args.part is None:
-        from lvskeeper.cli.outdated import outdated
-
         notes = [f"note: {text}: run `{command}`" for text, command in outdated(client, snapshot)]
         return render_status(snapshot, now, wide=wide, notes=notes)
     return str(
@@ -215,10 +200,6 @@ def _text(client: Client, snapshot: "Snapshot", args: argparse.Namespace) -> str
 def _part(client: Client, snapshot: "Snapshot", part: str | None) -> object:
     match part:
         case None:
-            from msgspec.structs import asdict
-
-            from lvskeeper.cli.outdated import unloaded_files
-
             return asdict(snapshot) | {"changed_files": unloaded_files(client)}
         case "vrrp":
             return snapshot.router
@@ -230,8 +211,6 @@ def _part(client: Client, snapshot: "Snapshot", part: str | None) -> object:
 
 def _watch(client: Client, args: argparse.Namespace) -> int:
     """Repeat until Ctrl-C; if the daemon does not answer, say so and show no old values."""
-    from lvskeeper.observe.views.nodes import ClusterView
-
     clear = CLEAR if sys.stdout.isatty() else ""
     seen: float | None = None
     while True:

@@ -5,19 +5,22 @@ import contextlib
 import socket
 import sys
 import threading
-from typing import TYPE_CHECKING, Final
+from typing import Final
+lazy from collections.abc import Iterator
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.units import Address, format_address, format_count, parse_address
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from lvskeeper.core.trace.findings import Explanation
-    from lvskeeper.core.trace.steps import Endpoint
-    from lvskeeper.observe.views.snapshot import Snapshot
+lazy from lvskeeper.core.trace.connections import Connections
+lazy from lvskeeper.core.trace.findings import Explanation
+lazy from lvskeeper.core.trace.steps import Endpoint
+lazy from lvskeeper.kernel.system.namespace import join_process
+lazy from lvskeeper.kernel.trace.follow import follow
+lazy from lvskeeper.kernel.trace.synthetic import ADDRESSES, SyntheticClient
+lazy from lvskeeper.kernel.trace.tracer import Tracer
+lazy from lvskeeper.observe.status.virtual_names import names_of
+lazy from lvskeeper.observe.views.snapshot import Snapshot
 
 DEFAULT_TIMEOUT: Final = 60.0
 CONNECTIONS: Final = 1
@@ -65,10 +68,6 @@ def run(args: argparse.Namespace) -> int:
     snapshot = _snapshot(args)
     services = _services(args.service, snapshot)
     _enter_namespace(snapshot)
-    from lvskeeper.core.trace.connections import Connections
-    from lvskeeper.kernel.trace.follow import follow
-    from lvskeeper.kernel.trace.tracer import Tracer
-
     client = _address(args, services)
     name = format_address(client)
     found = []
@@ -128,8 +127,6 @@ def _address(args: argparse.Namespace, services: "frozenset[Endpoint]") -> Addre
             return parse_address(args.client)
         except ValueError as error:
             args.refuse(f"argument CLIENT: {error}")
-    from lvskeeper.kernel.trace.synthetic import ADDRESSES
-
     return ADDRESSES[len(min(services).address)]
 
 
@@ -138,8 +135,6 @@ def _synthetic(
     client: Address, services: "frozenset[Endpoint]", interface: str
 ) -> "Iterator[None]":
     """Connect as *client* while the block runs."""
-    from lvskeeper.kernel.trace.synthetic import SyntheticClient
-
     service = next((service for service in sorted(services) if service.port), None)
     if service is None or len(service.address) != len(client):
         raise OperatorError(
@@ -168,9 +163,6 @@ def _snapshot(args: argparse.Namespace) -> "Snapshot | None":
 
 def _services(name: str, snapshot: "Snapshot | None") -> "frozenset[Endpoint]":
     """Return what clients of the virtual server *name* connect to; empty for all."""
-    from lvskeeper.core.trace.steps import Endpoint
-    from lvskeeper.observe.status.virtual_names import names_of
-
     if not name:
         return frozenset()
     if end := _endpoint(name):
@@ -202,8 +194,6 @@ def _endpoint(text: str) -> tuple[Address, int] | None:
 
 def _enter_namespace(snapshot: "Snapshot | None") -> None:
     """Enter the network namespace of the IPVS process, which may have one of its own."""
-    from lvskeeper.kernel.system.namespace import join_process
-
     if snapshot:
         for role in snapshot.daemon.roles:
             if role.name == "director" and role.pid is not None:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from lvskeeper.cli.generate.arguments import RUNNING, Argument, Command, Takes
+lazy from lvskeeper.config.diagnostics.codes import Code
 
 _MADE: Final = "# Made by: python -m lvskeeper.cli.generated"
 
@@ -29,8 +30,6 @@ _TOPICS: Final = " ".join(_KINDS)
 
 
 def _codes() -> str:
-    from lvskeeper.config.diagnostics.codes import Code
-
     return " ".join(code.number for code in Code)
 
 

@@ -6,6 +6,9 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from lvskeeper.cli.generate.arguments import Argument, Command, Takes
+lazy from lvskeeper.config.keywords.keyword import Keyword, Status
+lazy from lvskeeper.config.keywords.table import BLOCKS, SAME
+lazy from lvskeeper.config.reference.keywords import INTRO
 
 DATE: Final = "2026-11-27"
 """The date of the last change to the pages' layout; their content follows the program."""
@@ -90,9 +93,6 @@ def toa_page(command: Command) -> str:
 
 def file_page(example: str) -> str:
     """Return lvskeeper.conf(5); *example* is a file, whose first paragraph is left out."""
-    from lvskeeper.config.keywords.keyword import Keyword, Status
-    from lvskeeper.config.keywords.table import BLOCKS, SAME
-    from lvskeeper.config.reference.keywords import INTRO
 
     def keyword(keyword: Keyword) -> Iterator[str]:
         yield ".TP"

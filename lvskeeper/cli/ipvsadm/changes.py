@@ -3,7 +3,7 @@
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.cli.ipvsadm.kernel import Kernel
 from lvskeeper.cli.ipvsadm.names import numeric
@@ -18,9 +18,8 @@ from lvskeeper.core.ipvsadm.request import (
     Request,
 )
 from lvskeeper.kernel.netlink.channel import NetlinkError
-
-if TYPE_CHECKING:
-    from lvskeeper.cli.ipvsadm.fullnat import StockFullnat
+lazy from lvskeeper.cli.ipvsadm.fullnat import StockFullnat
+lazy from lvskeeper.cli.ipvsadm.owner import owned_services
 
 UNREADABLE: Final = 1
 """Exit status if the kernel refuses a listing."""
@@ -69,8 +68,6 @@ class Changes:
     def stock_fullnat(self, *, needed: bool = False) -> "StockFullnat | None":
         """Return the FULLNAT rules of a stock kernel; None if there are none, unless *needed*."""
         if self._stock is None and (needed or self._kernel.translates()):
-            from lvskeeper.cli.ipvsadm.fullnat import StockFullnat
-
             self._stock = StockFullnat()
             self._stock.read()
         return self._stock
@@ -132,8 +129,6 @@ class Changes:
         """Return the services of a running lvskeeper, None if no IPVS process runs here."""
         if not os.path.exists(f"{self._run_dir}/control.sock"):  # noqa: PTH110 - pathlib is slow
             return None
-        from lvskeeper.cli.ipvsadm.owner import owned_services
-
         return owned_services(self._run_dir)
 
     def _warn(self, requests: Iterable[Request], refused: Iterable[tuple[Request, int]]) -> None:

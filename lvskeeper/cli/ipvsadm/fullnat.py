@@ -3,7 +3,7 @@
 import asyncio
 import errno
 from collections.abc import Collection, Iterable
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.core.fullnat.nft_parts import is_tcp
 from lvskeeper.core.fullnat.ruleset import adopting, expected_content, render
@@ -14,9 +14,7 @@ from lvskeeper.core.ipvsadm.request import CommandLineError, Key, Request
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.sysctls import ensure, required_for_fullnat
 from lvskeeper.units import Address
-
-if TYPE_CHECKING:
-    from lvskeeper.core.fullnat.table_content import Content
+lazy from lvskeeper.core.fullnat.table_content import Content
 
 _ANOTHER: Final = (
     "lvskeeper's daemon made the FULLNAT rules of this machine: change its configuration,"

@@ -24,6 +24,8 @@ from lvskeeper.kernel.netlink.channel import (
 )
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER, table_request
 from lvskeeper.netlink import PAYLOAD, walk
+lazy from lvskeeper.kernel.ipvs.client import load_module
+lazy from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
 
 BATCH: Final = 1_000
 """Changes per send; the kernel handles them all before the send returns."""
@@ -192,15 +194,11 @@ def _no_access(number: int) -> CommandLineError:
 
 
 def _no_ipvs(reason: str) -> CommandLineError:
-    from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
-
     if is_unprivileged():
         return CommandLineError(str(cannot_have("IPVS")))
     return CommandLineError(_NO_IPVS.format(reason))
 
 
 def _load_module() -> bool:
-    from lvskeeper.kernel.ipvs.client import load_module
-
     load_module()
     return True

@@ -1,16 +1,14 @@
 """The table that ``lvskeeper ipvs`` shows: IPVS with the FULLNAT rules of a stock kernel."""
 
 import os
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.cli.ipvsadm.changes import Changes
 from lvskeeper.cli.ipvsadm.kernel import Kernel
 from lvskeeper.core.ipvs.codec.decode_rows import FORWARD, Row, RowReader
 from lvskeeper.core.ipvsadm.request import FULLNAT, MASQ, SYNPROXY, Request
 from lvskeeper.core.ipvsadm.table import Service
-
-if TYPE_CHECKING:
-    from lvskeeper.cli.ipvsadm.fast_path import FastTraffic
+lazy from lvskeeper.cli.ipvsadm.fast_path import FastTraffic
 
 
 @final
@@ -26,8 +24,6 @@ class ShownTable:
     def add_fast_path(self, run_dir: str) -> None:
         """Add the traffic of ``fast_path`` to all counters, if the daemon of *run_dir* has any."""
         if os.path.exists(f"{run_dir}/fast_path.json"):  # noqa: PTH110 - pathlib is slow
-            from lvskeeper.cli.ipvsadm.fast_path import FastTraffic
-
             self._fast = FastTraffic(run_dir)
 
     def services(self, request: Request) -> list[Service]:

@@ -25,6 +25,8 @@ from lvskeeper.core.ipvsadm.restore import RestoreReader
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.channel import NetlinkError, NetlinkLostError
 from lvskeeper.netlink import CodecError
+lazy from lvskeeper.cli.ipvsadm.help import help_text
+lazy from lvskeeper.core.ipvsadm.json_listing import WANTED, connection_text, service_text
 
 FAILED: Final = 255
 """Exit status of a change that the kernel refuses."""
@@ -79,8 +81,6 @@ class Tool:
     def _run(self, request: Request) -> int:
         """Run one command; return the exit status. Raises :class:`CommandLineError`."""
         if request.command == "help":
-            from lvskeeper.cli.ipvsadm.help import help_text
-
             self._output.write(help_text(self._program))
             return 0
         if request.command == "version":
@@ -190,8 +190,6 @@ class Tool:
             write(listing.server_lines(rows, service, view, label, exact=exact))
 
     def _list_json(self, request: Request) -> None:
-        from lvskeeper.core.ipvsadm.json_listing import WANTED, service_text
-
         if request.given & {"timeout", "daemon"}:
             raise CommandLineError("--json lists services or connections")
         shown = self._table(request)
@@ -240,8 +238,6 @@ class Tool:
         with os.fdopen(descriptor, encoding="ascii", errors="replace") as file:
             reader = connections.ConnectionReader(file.readline(), self._label(request))
             if "json" in request.given:
-                from lvskeeper.core.ipvsadm.json_listing import connection_text
-
                 self._json("connections", map(connection_text, reader.read(file)))
                 return
             self._output.write(connections.title(engines=engines))

@@ -12,6 +12,11 @@ from lvskeeper.cli.what_runs import Installation, under_keepalived_s_name
 from lvskeeper.daemon.compile.service import KEEPALIVED_UNIT, UNIT, read_state
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.safe_paths import held, make_folder
+lazy from lvskeeper.cli.as_keepalived.main import main as keepalived
+lazy from lvskeeper.cli.main import main as lvskeeper
+lazy from lvskeeper.cli.package.real_keepalived import end_keepalived, skipped_lines
+lazy from lvskeeper.daemon.director.base.state_file import forget_owned
+lazy from lvskeeper.daemon.runtime.runtime_dir import is_taken
 
 POLICY: Final = Path("/usr/sbin/policy-rc.d")
 PROGRAM: Final = Path("/usr/sbin/keepalived")
@@ -22,8 +27,6 @@ MARK: Final = Path("/run/lvskeeper-is-keepalived.service")
 
 def examine_switch() -> None:
     """Show what differs; raise ``OperatorError`` if lvskeeper cannot take keepalived's place."""
-    from lvskeeper.cli.as_keepalived.main import main as keepalived
-
     refuse_confinement()
     found = under_keepalived_s_name()
     if found.service and found.service.state.main_pid:
@@ -58,8 +61,6 @@ def refuse_confinement(program: Path = PROGRAM, enforce: Path = ENFORCE) -> None
 
 def switch(kind: str) -> None:
     """After the ``first`` installation, replace the running keepalived; an upgrade never does."""
-    from lvskeeper.cli.package.real_keepalived import end_keepalived
-
     found = under_keepalived_s_name()
     if found.service is None:
         print("lvskeeper: each running keepalived becomes lvskeeper at its next start")
@@ -86,8 +87,6 @@ def take_folders() -> None:
 
 def examine_way_back() -> None:
     """Raise ``OperatorError`` if keepalived would skip lines that lvskeeper uses."""
-    from lvskeeper.cli.package.real_keepalived import skipped_lines
-
     found = under_keepalived_s_name()
     if (found.service and not found.service.state.in_use) or not _has_content(found.file):
         return
@@ -103,8 +102,6 @@ def examine_way_back() -> None:
 
 def go_back() -> None:
     """Replace the running lvskeeper by keepalived, and leave only the IPVS table in the kernel."""
-    from lvskeeper.cli.main import main as lvskeeper
-
     found, own = under_keepalived_s_name(), read_state(UNIT)
     if found.service is None or not found.service.state.in_use:
         return
@@ -128,10 +125,6 @@ def go_back() -> None:
 
 def _leave_only_services(found: Installation) -> None:
     """Remove lvskeeper's tables and programs: they would hide a fault until the next reboot."""
-    from lvskeeper.cli.main import main as lvskeeper
-    from lvskeeper.daemon.director.base.state_file import forget_owned
-    from lvskeeper.daemon.runtime.runtime_dir import is_taken
-
     if not is_taken(found.run_dir):
         forget_owned(found.run_dir)
         lvskeeper(["cleanup", f"--run-dir={found.run_dir}"])

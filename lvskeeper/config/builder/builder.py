@@ -1,7 +1,7 @@
 """Build the model from the tree of directives, and collect all errors."""
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from msgspec import Struct, convert
 from msgspec.structs import replace
@@ -24,10 +24,7 @@ from lvskeeper.config.model.rules import Refusal
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.syntax.directive import Directive, Tree
 from lvskeeper.config.values.value_error import BadValueError
-
-if TYPE_CHECKING:
-    from lvskeeper.config.builder.vrrp import VrrpBuilder
-
+lazy from lvskeeper.config.builder.vrrp import VrrpBuilder
 
 _SERVERS: Final = frozenset({"real_server", "backup_real_server"})
 
@@ -180,8 +177,6 @@ class Builder(BlockReader):
 
     def vrrp(self) -> "VrrpBuilder":
         """Return the builder of the blocks of VRRP; it is imported only if needed."""
-        from lvskeeper.config.builder.vrrp import VrrpBuilder
-
         return VrrpBuilder(self, self.files)
 
     def global_defs(self, directive: Directive, given: dict[str, object]) -> None:

@@ -1,13 +1,11 @@
 """Build the checks of a real server from directives."""
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.keywords.checks import OF_THE_CHECK
 from lvskeeper.config.syntax.directive import Directive
-
-if TYPE_CHECKING:
-    from lvskeeper.config.builder.blocks import BlockReader
+lazy from lvskeeper.config.builder.blocks import BlockReader
 
 
 class _Needed(NamedTuple):

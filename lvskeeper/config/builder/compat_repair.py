@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from lvskeeper.config.model.checks import AnyCheck, Connected, SmtpCheck
 from lvskeeper.config.model.config import Config, GroupMember, RealServer, VirtualServer
 from lvskeeper.units import Address
+lazy from lvskeeper.config.builder.compat_repair_vrrp import mend_vrrp
 
 _Connected = TypeVar("_Connected", bound=Connected)
 
@@ -17,8 +18,6 @@ def mend(config: Config) -> Config:
     groups = {group.name: group.members for group in config.virtual_server_groups}
     vrrp = config.vrrp
     if vrrp is not None:
-        from lvskeeper.config.builder.compat_repair_vrrp import mend_vrrp
-
         vrrp = mend_vrrp(vrrp)
     servers = tuple(_served(server, groups) for server in config.virtual_servers)
     return replace(config, virtual_servers=servers, vrrp=vrrp)

@@ -1,7 +1,7 @@
 """Build the blocks of VRRP, BFD and tracking from directives."""
 
 import posixpath
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import Any, Final, final
 
 from msgspec import convert
 
@@ -17,10 +17,8 @@ from lvskeeper.config.model.rules import Refusal
 from lvskeeper.config.model.vrrp import BLOCKS as MODELS
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.core.vrrp.wire.auth_hmac import MAX_SECRET, MIN_SECRET
-
-if TYPE_CHECKING:
-    from lvskeeper.config.builder.blocks import BlockReader
-    from lvskeeper.config.diagnostics.source import Files
+lazy from lvskeeper.config.builder.blocks import BlockReader
+lazy from lvskeeper.config.diagnostics.source import Files
 
 _REQUIRED: Final = {
     "vrrp_script": ("script", 'script "/path/command"'),

@@ -2,6 +2,7 @@
 
 from enum import Enum
 from typing import final
+lazy from difflib import get_close_matches
 
 
 @final
@@ -415,7 +416,5 @@ def find_code(text: str) -> Code | None:
 
 def suggest_codes(text: str) -> str:
     """Return ``Did you mean ...?`` with codes similar to *text*, or an empty text."""
-    from difflib import get_close_matches
-
     close = get_close_matches(text.upper(), [code.number for code in Code], n=3, cutoff=0.5)
     return f"Did you mean {' or '.join(close)}?" if close else ""

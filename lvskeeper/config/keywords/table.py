@@ -5,6 +5,7 @@
 
 from functools import lru_cache
 from typing import Final
+lazy from difflib import get_close_matches
 
 from msgspec.structs import replace
 
@@ -641,7 +642,5 @@ def suggest(name: str, block: str) -> str:
     exact = folded.get(name.lower().replace("-", "_")) or folded.get(name.lower())
     if exact:
         return exact
-    from difflib import get_close_matches
-
     close = get_close_matches(name.lower(), folded, n=1, cutoff=0.7)
     return folded[close[0]] if close else ""

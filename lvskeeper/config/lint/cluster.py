@@ -1,7 +1,7 @@
 """Rules for ``cluster``."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
@@ -10,9 +10,7 @@ from lvskeeper.config.lint.context import place_of
 from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.config import Cluster
 from lvskeeper.config.syntax.directive import Directive
-
-if TYPE_CHECKING:
-    from lvskeeper.config.diagnostics.source import Span
+lazy from lvskeeper.config.diagnostics.source import Span
 
 _NEEDED: Final = ("token_file", "certificate", "ca")
 

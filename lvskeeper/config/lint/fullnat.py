@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
@@ -13,9 +13,7 @@ from lvskeeper.config.model.config import GlobalDefs, LocalAddress, LocalAddress
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.core.ipvs.sysctl_table import SYSCTLS
 from lvskeeper.units import Address, format_address
-
-if TYPE_CHECKING:
-    from lvskeeper.config.syntax.directive import Directive
+lazy from lvskeeper.config.syntax.directive import Directive
 
 ETHERNET_MSS: Final = {4: 1460, 16: 1440}
 """Largest segment in an Ethernet frame of 1,500 bytes, by address length."""

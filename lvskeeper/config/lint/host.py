@@ -1,15 +1,13 @@
 """The interface through which lint rules query the machine that will use a file."""
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
+lazy from ipaddress import IPv4Network
 
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.config import Config
 from lvskeeper.errors import OperatorError, Unstartable
 from lvskeeper.units import Address
-
-if TYPE_CHECKING:
-    from ipaddress import IPv4Network
 
 
 class Refused(NamedTuple):

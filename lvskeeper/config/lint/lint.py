@@ -29,6 +29,7 @@ from lvskeeper.config.lint.virtual_server import (
 from lvskeeper.config.lint.web import lint_web
 from lvskeeper.config.model.config import Config, LocalAddressGroup, family_of, label_of
 from lvskeeper.config.values.numbers import expand
+lazy from lvskeeper.config.lint.vrrp import lint_vrrp
 
 
 def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
@@ -82,8 +83,6 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
     if config.vrrp is not None and origin.vrrp is not None:
         found += lint_globals(config, config.vrrp, origin.vrrp)
         if origin.vrrp.items:
-            from lvskeeper.config.lint.vrrp import lint_vrrp
-
             found += lint_vrrp(built, config.vrrp)
     return found
 

@@ -13,6 +13,7 @@ from lvskeeper.config.model.base import ScriptDefaults, ScriptUser
 from lvskeeper.config.model.config import Config
 from lvskeeper.errors import Unstartable
 from lvskeeper.keepalived_rules import SCRIPT_USER
+lazy from lvskeeper.config.model.vrrp_resolve import weight_of
 
 UNTRACKED: Final = "no instance tracks it until a reload finds it safe"
 _NEED_ARGUMENTS: Final = frozenset({"systemctl", "service", "docker", "pidof", "pgrep", "killall"})
@@ -123,8 +124,6 @@ def _results_of_tracked(config: Config) -> dict[tuple[str, ...], _Result]:
     vrrp = config.vrrp
     if vrrp is None or not vrrp.scripts:
         return {}
-    from lvskeeper.config.model.vrrp_resolve import weight_of
-
     scripts = {script.name: script for script in vrrp.scripts}
     found: dict[tuple[str, ...], set[_Result]] = {}
     for tracker in (*vrrp.instances, *vrrp.groups):

@@ -21,6 +21,8 @@ from lvskeeper.config.model.config import (
 from lvskeeper.config.model.rules import FAMILIES
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.units import Address, format_endpoint
+lazy from lvskeeper.core.health.pool import effective_quorum
+lazy from lvskeeper.core.health.spec import QuorumSpec
 
 _Rule = Callable[[Site], Iterable[Diagnostic]]
 
@@ -179,9 +181,6 @@ def _quorum(site: Site) -> Iterator[Diagnostic]:
     total = sum(weights)
     if server.hysteresis < server.quorum <= total - server.hysteresis:
         return
-    from lvskeeper.core.health.pool import effective_quorum
-    from lvskeeper.core.health.spec import QuorumSpec
-
     used = effective_quorum(QuorumSpec(server.quorum, server.hysteresis), total)
     if total == 0:
         message = "all weights are 0, so the quorum is never reached"

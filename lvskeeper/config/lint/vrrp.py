@@ -1,7 +1,7 @@
 """Rules for the VRRP part that involve more than one instance."""
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.builder.origin import VrrpOrigin
@@ -27,9 +27,7 @@ from lvskeeper.config.values.vrrp import IMPAIRED
 from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.tracking.priority import FILE_WEIGHT
 from lvskeeper.units import Address, format_address
-
-if TYPE_CHECKING:
-    from lvskeeper.config.diagnostics.source import Span
+lazy from lvskeeper.config.diagnostics.source import Span
 
 _TRACKED: Final = (
     ("track_script", "scripts", "vrrp_script"),

@@ -1,27 +1,25 @@
 """The settings for VRRP, mails and processes in ``global_defs``, and the blocks of VRRP."""
 
-from typing import TYPE_CHECKING, Literal, final
+from typing import Literal, final
 
 from msgspec import field
 
 from lvskeeper.config.model.base import Command, Model, ScriptDefaults
 from lvskeeper.units import NO_ADDRESS, Address
-
-if TYPE_CHECKING:
-    from lvskeeper.config.model.vrrp import (
-        BfdInstance,
-        GarpGroup,
-        LinkDelay,
-        SyncGroup,
-        TrackFile,
-        TrackGroup,
-        TrackProcess,
-        VrrpCheck,
-        VrrpInstance,
-        VrrpResource,
-        VrrpScript,
-    )
-    from lvskeeper.config.model.vrrp_entries import AddressEntry, RouteEntry, RuleEntry
+lazy from lvskeeper.config.model.vrrp import (
+    BfdInstance,
+    GarpGroup,
+    LinkDelay,
+    SyncGroup,
+    TrackFile,
+    TrackGroup,
+    TrackProcess,
+    VrrpCheck,
+    VrrpInstance,
+    VrrpResource,
+    VrrpScript,
+)
+lazy from lvskeeper.config.model.vrrp_entries import AddressEntry, RouteEntry, RuleEntry
 
 
 @final

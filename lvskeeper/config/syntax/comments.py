@@ -7,15 +7,15 @@ block. A comment after a directive belongs to this directive.
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from msgspec import Struct
+lazy import yaml
 
 from lvskeeper.config.diagnostics.source import Source
 from lvskeeper.config.syntax.lexer import comment_start
-
-if TYPE_CHECKING:
-    from lvskeeper.config.syntax.directive import Directive
+lazy from lvskeeper.config.syntax.directive import Directive
+lazy from lvskeeper.config.syntax.yaml_source import with_plain_blanks
 
 MADE: Final = " Made by lvskeeper convert"
 """Beginning of the comment at the top of a converted file; the next conversion removes it."""
@@ -61,10 +61,6 @@ def _of_text(source: Source) -> Iterator[Comment]:
 
 
 def _of_yaml(source: Source) -> Iterator[Comment]:
-    import yaml
-
-    from lvskeeper.config.syntax.yaml_source import with_plain_blanks
-
     taken: dict[int, list[tuple[int, int]]] = {}
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
     for token in yaml.scan(with_plain_blanks(source.text), Loader=loader):

@@ -3,18 +3,15 @@
 import re
 from bisect import bisect_right
 from operator import itemgetter
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
+lazy from collections.abc import Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.config.syntax.lexer import comment_start
 from lvskeeper.config.values.pattern import pattern
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-
-    from lvskeeper.config.syntax.definition import Definition
+lazy from lvskeeper.config.syntax.definition import Definition
 
 Spot: TypeAlias = tuple[int, int, int]
 """Start of a part in the text, its original column, and its original length.

@@ -7,7 +7,8 @@ and computes the column of a word when its place is needed.
 import re
 from enum import Enum
 from itertools import islice, takewhile
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from collections.abc import Iterator
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import LimitError, error, warning
@@ -20,9 +21,6 @@ from lvskeeper.config.syntax.expanded_line import Line, decomment
 from lvskeeper.config.syntax.include import INCLUDES
 from lvskeeper.config.syntax.lexer import PLAIN, Kind, Token, comment_start, scan
 from lvskeeper.config.syntax.tree_parser import TreeParser
-
-if TYPE_CHECKING:
-    from collections.abc import Iterator
 
 MAX_NESTING: Final = 32
 """Maximum depth of nested blocks; no keyword needs more than five."""

@@ -18,6 +18,8 @@ from lvskeeper.config.syntax.include import MAX_FILES, checks_for, open_source, 
 from lvskeeper.config.syntax.text_source import read_text
 from lvskeeper.config.values.include_check import checks_of
 from lvskeeper.config.values.value_error import BadValueError
+lazy from lvskeeper.config.syntax.hidden_braces import unhide
+lazy from lvskeeper.config.syntax.yaml_source import read_yaml
 
 MAX_TOTAL: Final = 64 * 1024 * 1024
 """Maximum number of characters in all files: twice as many as 100,000 real servers need."""
@@ -68,8 +70,6 @@ class Parser:
         self.tree.sources.append(source)
         self._measure(source)
         if source.is_yaml:
-            from lvskeeper.config.syntax.yaml_source import read_yaml
-
             read_yaml(self, source, into, block)
         else:
             read_text(self, source, into, block)
@@ -173,7 +173,5 @@ def parse_file(path: str, files: Files, surroundings: Surroundings = NOWHERE) ->
 
     tree = read({})
     if tree.has_wrong_braces:
-        from lvskeeper.config.syntax.hidden_braces import unhide
-
         return unhide(tree, read)
     return tree

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Sequence
 from typing import Final
+lazy from difflib import get_close_matches
 
 from lvskeeper.config.values import entry_grammar as entry_words
 from lvskeeper.config.values.command_line import unescape, unescape_bytes
@@ -129,8 +130,6 @@ def dns_type(words: Sequence[str]) -> int:
             raise BadValueError(1, f"{words[1]} is not within TYPE1 to TYPE65535")
         return value
     if (known := TYPES.get(word)) is None:
-        from difflib import get_close_matches
-
         close = get_close_matches(word, TYPES, n=1, cutoff=0.7)
         meant = f"Did you mean '{close[0]}'? " if close else ""
         usual = ", ".join(_USUAL_TYPES)

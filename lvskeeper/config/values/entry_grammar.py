@@ -6,6 +6,7 @@ other names must be written as numbers.
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final, TypeAlias, final
+lazy from difflib import get_close_matches
 
 from msgspec import Struct
 
@@ -154,8 +155,6 @@ def _list(grammar: Grammar) -> str:
 
 
 def _close(word: str, known: Sequence[str]) -> str:
-    from difflib import get_close_matches
-
     lower = word.lower()
     close = [lower] if lower in known else get_close_matches(lower[:40], known, n=1, cutoff=0.65)
     return f"Did you mean '{close[0]}'?" if close else ""

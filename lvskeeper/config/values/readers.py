@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from functools import partial
 from ipaddress import IPv4Address
 from typing import Final, TypeAlias
+lazy from difflib import get_close_matches
 
 from lvskeeper.config.values import value_type
 from lvskeeper.config.values.command_line import split_command
@@ -208,8 +209,6 @@ def choice(*names: str, fold: bool = False, reasons: dict[str, str] | None = Non
             return word
         if reasons and word in reasons:
             raise BadValueError(1, f"'{word}' is not supported", reasons[word])
-        from difflib import get_close_matches
-
         close = get_close_matches(word, names, n=1, cutoff=0.7)
         hint = f"Did you mean '{close[0]}'? " if close else ""
         raise BadValueError(1, f"'{words[1]}' is not a valid value", f"{hint}Use {one_of(names)}.")

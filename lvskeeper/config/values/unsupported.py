@@ -10,6 +10,7 @@ from lvskeeper.config.values.pattern import pattern
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, open_ended, type_of, typed
 from lvskeeper.keepalived_rules import to_umask
+lazy from lvskeeper.config.values.vrrp import to_device
 
 _BITS: Final = {
     f"I{right}{who}": bit << shift
@@ -48,8 +49,6 @@ def _poll(words: Sequence[str]) -> str:
 @typed(Kind.WORDS)
 def polled_link(words: Sequence[str]) -> tuple[str, str]:
     """Read an entry ``INTERFACE [MII|ETHTOOL|IOCTL]`` of ``linkbeat_interfaces``."""
-    from lvskeeper.config.values.vrrp import to_device
-
     return to_device(words[0], 0), _poll(words)
 
 

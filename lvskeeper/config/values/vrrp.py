@@ -14,6 +14,7 @@ from lvskeeper.config.values.numbers import to_address, to_int, to_port, to_whol
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, open_ended, typed, whole
 from lvskeeper.core.vrrp.machine.timers import DEFAULT_PRIORITY
+lazy from lvskeeper.config.values import vrrp_entries as holding_entries
 
 MAX_WEIGHT: Final = 253
 MAX_FILE_WEIGHT: Final = 254
@@ -33,24 +34,18 @@ UNFILLED: Final = r"\$\{[^{}]*\}|\{\{[^{}]*\}\}|<%[^%]*%>|@[A-Za-z_]\w*@"
 @typed(Kind.WORDS)
 def address_entry(words: Sequence[str]) -> dict[str, object]:
     """Read an entry of ``virtual_ipaddress`` or a similar block."""
-    from lvskeeper.config.values import vrrp_entries as holding_entries
-
     return holding_entries.address_entry(words)
 
 
 @typed(Kind.WORDS)
 def route_entry(words: Sequence[str]) -> dict[str, object]:
     """Read an entry of ``virtual_routes`` or a similar block."""
-    from lvskeeper.config.values import vrrp_entries as holding_entries
-
     return holding_entries.route_entry(words)
 
 
 @typed(Kind.WORDS)
 def rule_entry(words: Sequence[str]) -> dict[str, object]:
     """Read an entry of ``virtual_rules`` or a similar block."""
-    from lvskeeper.config.values import vrrp_entries as holding_entries
-
     return holding_entries.rule_entry(words)
 
 

@@ -13,7 +13,7 @@ so that a recording has all that a decision depends on.
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import inf
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import msgspec
 
@@ -37,10 +37,8 @@ from lvskeeper.core.vrrp.wire import peer_message as wire
 from lvskeeper.core.vrrp.wire import readiness
 from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Resources, Services
 from lvskeeper.units import Address, format_address
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.links import watch as links
-    from lvskeeper.core.vrrp.links.evidence import Evidence
+lazy from lvskeeper.core.vrrp.links import watch as links
+lazy from lvskeeper.core.vrrp.links.evidence import Evidence
 
 STRANGER_INTERVAL: Final = 10.0
 """Seconds between two questions to a master that has turned out to belong to another pair."""

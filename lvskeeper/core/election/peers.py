@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterable
 from math import inf
-from typing import TYPE_CHECKING, NamedTuple, final
+from typing import NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -15,9 +15,7 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire import readiness
 from lvskeeper.core.vrrp.wire.readiness import Answer, Resources, Services, missing_services
 from lvskeeper.units import Address
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.links.watch import LinkWatch
+lazy from lvskeeper.core.vrrp.links.watch import LinkWatch
 
 
 @final

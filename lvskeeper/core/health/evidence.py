@@ -2,13 +2,11 @@
 
 from collections.abc import Iterable
 from math import inf
-from typing import TYPE_CHECKING, Any, NamedTuple, final
+from typing import Any, NamedTuple, final
 
 from lvskeeper.core.health.spec import Phase
-
-if TYPE_CHECKING:
-    from lvskeeper.core.health.checker import Checker
-    from lvskeeper.core.health.pool import Pool
+lazy from lvskeeper.core.health.checker import Checker
+lazy from lvskeeper.core.health.pool import Pool
 
 
 @final

@@ -1,6 +1,7 @@
 """Turns the checks of the configuration model into check specs: inheritance and defaults."""
 
-from typing import TYPE_CHECKING, Final, TypeVar, assert_never, final
+from typing import Final, TypeVar, assert_never, final
+lazy from collections.abc import Mapping
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -28,11 +29,7 @@ from lvskeeper.config.model.checks import (
 from lvskeeper.config.model.config import Forwarding, GroupMember, RealServer, VirtualServer
 from lvskeeper.core.health import spec as health
 from lvskeeper.units import NO_ADDRESS
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from lvskeeper.config.model.vrrp import TrackFile
+lazy from lvskeeper.config.model.vrrp import TrackFile
 
 T = TypeVar("T")
 

@@ -5,7 +5,7 @@ one entry. Otherwise that server would get the share of several. The checks of a
 succeed.
 """
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -21,9 +21,7 @@ from lvskeeper.config.model.checks import (
     SslGet,
 )
 from lvskeeper.config.model.config import RealServer, VirtualServer
-
-if TYPE_CHECKING:
-    from lvskeeper.units import Address
+lazy from lvskeeper.units import Address
 
 _KEEP_PORT: Final = frozenset({"DR", "TUN"})
 _TIMES: Final = ("retry", "delay_before_retry", "warmup", "delay_loop", "flap_damping", "alpha")

@@ -9,7 +9,7 @@ import gc
 import os
 import socket
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -24,11 +24,26 @@ from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import parse_address
-
-if TYPE_CHECKING:
-    from lvskeeper.config.model.config import Config
-    from lvskeeper.daemon.compile.director import LastCompilation
-    from lvskeeper.daemon.compile.local_host import LocalHost
+lazy from lvskeeper.config.builder.compat import HINT
+lazy from lvskeeper.config.diagnostics.codes import Code
+lazy from lvskeeper.config.diagnostics.diagnostic import Severity, render_text
+lazy from lvskeeper.config.every_node import load_for_every_node
+lazy from lvskeeper.config.load import Loaded as ConfigLoaded
+lazy from lvskeeper.config.load import load, unless_all_go
+lazy from lvskeeper.config.model.config import Config
+lazy from lvskeeper.daemon.compile import own_packets
+lazy from lvskeeper.daemon.compile.bfd import compile_bfd, without_bfd
+lazy from lvskeeper.daemon.compile.cluster import compile_cluster
+lazy from lvskeeper.daemon.compile.director import LastCompilation, compile_message
+lazy from lvskeeper.daemon.compile.dump_files import dump_files
+lazy from lvskeeper.daemon.compile.local_host import LocalHost, compile_regex
+lazy from lvskeeper.daemon.compile.notify import lifetime_scripts
+lazy from lvskeeper.daemon.compile.read_files import ReadFiles
+lazy from lvskeeper.daemon.compile.router import compile_router
+lazy from lvskeeper.daemon.compile.snmp import compile_snmp
+lazy from lvskeeper.daemon.compile.unsafe_scripts import without_unsafe_scripts
+lazy from lvskeeper.daemon.specs.director_message import DirectorMessage
+lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
 MAX_WARNINGS: Final = 3
 """Warnings about the file that ``status`` and ``doctor`` repeat."""
@@ -58,16 +73,6 @@ def load_file(
 
     With *starting*, the files of address lists may be missing or invalid.
     """
-    from lvskeeper.config.builder.compat import HINT
-    from lvskeeper.config.diagnostics.codes import Code
-    from lvskeeper.config.diagnostics.diagnostic import Severity, render_text
-    from lvskeeper.config.every_node import load_for_every_node
-    from lvskeeper.config.load import Loaded as ConfigLoaded
-    from lvskeeper.config.load import load, unless_all_go
-    from lvskeeper.daemon.compile.local_host import compile_regex
-    from lvskeeper.daemon.compile.read_files import ReadFiles
-    from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
-
     off = options.off
     if host is not None:
         host.namespace = options.namespace
@@ -122,8 +127,6 @@ def load_file(
     findings = replace(findings, files=_encoded(own_files.view(loaded.sources)))
     config = loaded.config
     if config.vrrp and config.vrrp.scripts and (starting or host is not None):
-        from lvskeeper.daemon.compile.unsafe_scripts import without_unsafe_scripts
-
         config, reasons = without_unsafe_scripts(config, host)
         if host is None:
             # The lint has not looked at this machine. The log shows only the first warning.
@@ -150,14 +153,6 @@ def _with_specs(
     last: "LastCompilation | None",
 ) -> Loaded:
     """Return *findings* with all that the processes need of *config*."""
-    from lvskeeper.daemon.compile import own_packets
-    from lvskeeper.daemon.compile.bfd import compile_bfd, without_bfd
-    from lvskeeper.daemon.compile.cluster import compile_cluster
-    from lvskeeper.daemon.compile.director import compile_message
-    from lvskeeper.daemon.compile.dump_files import dump_files
-    from lvskeeper.daemon.compile.notify import lifetime_scripts
-    from lvskeeper.daemon.specs.director_message import DirectorMessage
-
     if options.umask is not None:
         config = replace(config, global_defs=replace(config.global_defs, umask=options.umask))
     defs, only = config.global_defs, options.only
@@ -171,8 +166,6 @@ def _with_specs(
     announces = any(virtual.announce for virtual in of_ipvs.spec.virtual_servers)
     of_vrrp, packets = None, [*own_packets.of_cluster(cluster)] if cluster else []
     if only is not RoleName.DIRECTOR and config.vrrp is not None and not config.vrrp.idle:
-        from lvskeeper.daemon.compile.router import compile_router
-
         of_vrrp = compile_router(config, director_runs=only is not RoleName.ROUTER, node=node)
         if of_vrrp and (rules := config.script_defaults.rules):
             files = tuple(replace(file, mode=rules.file_mode) for file in of_vrrp.files)
@@ -182,8 +175,6 @@ def _with_specs(
     packets += own_packets.of_sessions(of_bfd) if of_bfd else ()
     of_snmp = None
     if options.snmp or defs.enables_snmp:
-        from lvskeeper.daemon.compile.snmp import compile_snmp
-
         of_snmp = compile_snmp(config, options)
     return replace(
         findings,
@@ -222,9 +213,6 @@ def loader_main(
 
     def main(sock: socket.socket) -> int:
         gc.disable()  # the collector would rescan the growing syntax tree
-        from lvskeeper.daemon.compile.director import LastCompilation
-        from lvskeeper.daemon.compile.local_host import LocalHost
-
         last = None if running is None else LastCompilation()  # the loader exits after a start
         while message := sock.recv(MAX_REQUEST_SIZE):
             request = msgspec.json.decode(message[HEAD:], type=LoadFile)

@@ -7,23 +7,35 @@ from collections.abc import Collection, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy import grp
+lazy import socket
+lazy from ipaddress import IPv4Network
 
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.errors import ExitStatus, OperatorError, Unstartable
 from lvskeeper.kernel.bpf.objects import OBJECTS, BpfObject
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.units import Address, format_address
-
-if TYPE_CHECKING:
-    from ipaddress import IPv4Network
-
-    from lvskeeper.config.diagnostics.source import Files
-    from lvskeeper.config.lint.host import Refused
-    from lvskeeper.config.model.base import ScriptDefaults
-    from lvskeeper.config.model.config import Config
-    from lvskeeper.daemon.compile.service import Service
-    from lvskeeper.kernel.netlink.rtnetlink_codec import Link
+lazy from lvskeeper.config.diagnostics.source import Files
+lazy from lvskeeper.config.lint.host import Refused
+lazy from lvskeeper.config.model.base import ScriptDefaults
+lazy from lvskeeper.config.model.config import Config
+lazy from lvskeeper.daemon.compile.director import compile_director
+lazy from lvskeeper.daemon.compile.refused import refused_entries
+lazy from lvskeeper.daemon.compile.script_start import start_problem, weakness
+lazy from lvskeeper.daemon.compile.service import Service, read_service
+lazy from lvskeeper.daemon.scripts.security import fifo_refusal
+lazy from lvskeeper.daemon.specs.needed_programs import needed_programs
+lazy from lvskeeper.kernel.bpf.libbpf import require_installed
+lazy from lvskeeper.kernel.netlink.rtnetlink import RouteClient, ways_out
+lazy from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK, Link
+lazy from lvskeeper.kernel.network.link_kinds import port_problem, tunnel_problem
+lazy from lvskeeper.kernel.nft.synproxy_stats import EXTENDED, ROOT
+lazy from lvskeeper.kernel.system.accounts import run_lookup, user_ids
+lazy from lvskeeper.kernel.system.config_files import LocalFiles
+lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
+lazy from lvskeeper.probes.pcre import compiled
 
 NET: Final = Path("/sys/class/net")
 ROUTES: Final = Path("/proc/thread-self/net/route")
@@ -35,8 +47,6 @@ class LocalHost:
 
     def __init__(self, running: Namespaces | None = None) -> None:
         """Create it; *running* are the namespaces of a daemon that reloads its file."""
-        from lvskeeper.kernel.system.config_files import LocalFiles
-
         self.files: Files = LocalFiles()
         """The files, as the daemon can read them."""
         self.namespace = ""
@@ -59,8 +69,6 @@ class LocalHost:
             there = self._running.daemon or "the one in which it was started"
             raise _needs_restart("net_namespace", there)
         if self._running is None and name:
-            from lvskeeper.kernel.system.namespace import enter_namespace
-
             enter_namespace(name)
         self._moved = bool(name)
 
@@ -75,8 +83,6 @@ class LocalHost:
 
     def interfaces(self) -> Collection[str]:
         """Return the names of the network interfaces, including those in IPVS's namespace."""
-        import socket
-
         # Do not use /sys: a chroot may have none, and it shows the namespace that mounted it.
         here = socket.if_nameindex()
         with _inside(self._ipvs):
@@ -84,8 +90,6 @@ class LocalHost:
 
     def unfit(self, interface: str, *, multicast: bool) -> tuple[str, str] | None:
         """Return why VRRP does not work on this kind of interface, and a hint."""
-        from lvskeeper.kernel.network.link_kinds import port_problem, tunnel_problem
-
         if (link := self._links.get(interface)) is None:
             return None
         bridges = (name for name, other in self._links.items() if other.index == link.bridge)
@@ -95,8 +99,6 @@ class LocalHost:
 
     @cached_property
     def _links(self) -> "dict[str, Link]":
-        from lvskeeper.kernel.netlink.rtnetlink import RouteClient
-
         with suppress(OperatorError), RouteClient() as client:
             return {link.name: link for link in client.links()}
         return {}
@@ -117,8 +119,6 @@ class LocalHost:
     @cached_property
     def _networks(self) -> "dict[str, list[IPv4Network]]":
         """The networks without a gateway in the routing table, by their interfaces."""
-        from ipaddress import IPv4Network
-
         found: dict[str, list[IPv4Network]] = {}
         with suppress(OSError):
             # Read the routes of this thread's namespace, which net_namespace may have changed.
@@ -134,8 +134,6 @@ class LocalHost:
 
     def has_address(self, address: Address) -> bool:
         """Return whether a socket can be bound to *address*."""
-        import socket
-
         family = socket.AF_INET if len(address) == 4 else socket.AF_INET6
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             try:
@@ -146,9 +144,6 @@ class LocalHost:
 
     def is_itself(self, address: Address) -> bool:
         """Return whether packets to *address* stay on this machine."""
-        from lvskeeper.kernel.netlink.rtnetlink import ways_out
-        from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
-
         try:
             with _inside(self._ipvs):
                 return ways_out([address])[address] == LOOPBACK
@@ -164,23 +159,16 @@ class LocalHost:
         self, argv: Sequence[str], who: "ScriptDefaults", *, secure: bool
     ) -> Unstartable | None:
         """Return why the daemon cannot start a command as *who*."""
-        from lvskeeper.daemon.compile.script_start import start_problem
-
         service = self.service if self.for_service else None
         return start_problem(argv, who, service, secure=secure, is_daemon=not self.for_user)
 
     def script_risk(self, argv: Sequence[str], who: "ScriptDefaults") -> tuple[str, str]:
         """Return who else can change a command, or why the service could not run it; and a hint."""
-        from lvskeeper.daemon.compile.script_start import weakness
-
         why, hint = weakness(argv, who)
         return why or (self.service.command_problem(argv) if self.service else ""), hint
 
     def fifo_problem(self, path: str, users: Sequence[str]) -> Unstartable | None:
         """Return why no script may read the FIFO at *path*, which *users* may have made."""
-        from lvskeeper.daemon.scripts.security import fifo_refusal
-        from lvskeeper.kernel.system.accounts import user_ids
-
         try:
             owner = os.lstat(path).st_uid
         except OSError, ValueError:
@@ -191,10 +179,6 @@ class LocalHost:
 
     def has_group(self, name: str) -> bool:
         """Return whether the group *name* exists; also true if the lookup times out."""
-        import grp
-
-        from lvskeeper.kernel.system.accounts import run_lookup
-
         try:
             with suppress(TimeoutError):
                 run_lookup(lambda: grp.getgrnam(name))
@@ -218,8 +202,6 @@ class LocalHost:
         """Return what the kernel would refuse to the instances of *config*, as far as known."""
         if os.geteuid() != 0:
             return ()
-        from lvskeeper.daemon.compile.refused import refused_entries
-
         return refused_entries(config)
 
     def lacking_programs(self, config: "Config") -> dict[str, OperatorError]:
@@ -235,10 +217,6 @@ class LocalHost:
         }
         if not lacking:
             return {}
-        from lvskeeper.daemon.compile.director import compile_director
-        from lvskeeper.daemon.specs.needed_programs import needed_programs
-        from lvskeeper.kernel.nft.synproxy_stats import EXTENDED, ROOT
-
         # Before ip_vs is loaded, only an old version number hints at a FULLNAT kernel.
         native = (ROOT / EXTENDED).exists() or os.uname().release.startswith(("2.", "3."))
         needed = needed_programs(compile_director(config), native=native)
@@ -253,14 +231,10 @@ class LocalHost:
     @cached_property
     def service(self) -> "Service | None":
         """The installed service, if there is one."""
-        from lvskeeper.daemon.compile.service import read_service
-
         return read_service()
 
 
 def _not_installed(programs: BpfObject) -> OperatorError | None:
-    from lvskeeper.kernel.bpf.libbpf import require_installed
-
     try:
         require_installed(programs.name)
     except OperatorError as error:
@@ -272,8 +246,6 @@ def _inside(ipvs: str | None) -> AbstractContextManager[object]:
     """Return a context in the namespace *ipvs*; ``None``: in the present one."""
     if ipvs is None:
         return nullcontext()
-    from lvskeeper.kernel.system.namespace import inside_ipvs_namespace
-
     return inside_ipvs_namespace(ipvs)
 
 
@@ -288,6 +260,4 @@ def _needs_restart(keyword: str, there: str) -> OperatorError:
 
 def compile_regex(pattern: str, options: tuple[str, ...]) -> object:
     """Compile *pattern*; the regex library is loaded only now, because few files need it."""
-    from lvskeeper.probes.pcre import compiled
-
     return compiled(pattern, options)

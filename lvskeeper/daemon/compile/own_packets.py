@@ -1,7 +1,6 @@
 """Lists the packets that the daemon exchanges with its peers."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from lvskeeper.core.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
 from lvskeeper.core.ipvs import sync_messages
@@ -11,16 +10,13 @@ from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.units import NO_ADDRESS, parse_address
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.specs.router import RouterSpec
+lazy from lvskeeper.core.vrrp.wire.auth import AuthKind
+lazy from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, VRRP
+lazy from lvskeeper.daemon.specs.router import RouterSpec
 
 
 def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
     """Yield adverts, reports, heartbeats, and the BFD of ``fast_failover``."""
-    from lvskeeper.core.vrrp.wire.auth import AuthKind
-    from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, VRRP
-
     for config in router.instances:
         group = config.group or (GROUP6 if config.spec.key.family == 6 else GROUP4)
         device = config.spec.key.interface

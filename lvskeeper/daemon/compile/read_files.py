@@ -4,13 +4,11 @@ import os
 import zlib
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.kernel.system.config_files import LocalFiles
 from lvskeeper.observe.views.snapshot import FilesView
-
-if TYPE_CHECKING:
-    from lvskeeper.config.diagnostics.source import Files, Source
+lazy from lvskeeper.config.diagnostics.source import Files, Source
 
 
 @final

@@ -1,17 +1,14 @@
 """Finds the entries of instances that the kernel of this machine would refuse."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from lvskeeper.config.lint.host import Refused
 from lvskeeper.daemon.compile.router import compile_router
 from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, AddRule, Change
 from lvskeeper.kernel.network.network_copy import refused_in_copy
-
-if TYPE_CHECKING:
-    from lvskeeper.config.model.config import Config
-    from lvskeeper.config.model.vrrp import VrrpInstance
-    from lvskeeper.daemon.specs.router import InstanceConfig
+lazy from lvskeeper.config.model.config import Config
+lazy from lvskeeper.config.model.vrrp import VrrpInstance
+lazy from lvskeeper.daemon.specs.router import InstanceConfig
 
 
 def refused_entries(config: "Config") -> tuple[Refused, ...]:

@@ -10,10 +10,14 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, final
+lazy import grp
+lazy import pwd
+lazy import subprocess
 
 from msgspec import Struct
 
 from lvskeeper.kernel.system.accounts import Account, acting_as
+lazy from lvskeeper.daemon.scripts.child import locate
 
 UNIT: Final = "lvskeeper.service"
 KEEPALIVED_UNIT: Final = "keepalived.service"
@@ -106,8 +110,6 @@ class Service(Struct, frozen=True):
 
     def command_problem(self, argv: Sequence[str]) -> str:
         """Return why the service cannot run *argv*, or which file of it the service cannot see."""
-        from lvskeeper.daemon.scripts.child import locate
-
         if why := self.unseen(argv):
             return why
         path = locate(argv[0], None, "")
@@ -165,9 +167,6 @@ class Service(Struct, frozen=True):
 
     def account(self) -> Account | None:
         """Return the IDs of the service; ``None`` if its user or a group is missing."""
-        import grp
-        import pwd
-
         try:
             entry = pwd.getpwnam(self.user)
             more = [
@@ -231,8 +230,6 @@ def parse_service(text: str, unit: str = UNIT) -> Service | None:
 
 
 def _show(unit: str) -> str:
-    import subprocess
-
     try:
         return subprocess.run(  # noqa: S603 - fixed arguments
             ["systemctl", "show", f"--property={','.join(_PROPERTIES)}", unit],  # noqa: S607 - as users call it

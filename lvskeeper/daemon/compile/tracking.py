@@ -9,6 +9,7 @@ from lvskeeper.config.model.vrrp_resolve import first, used_names
 from lvskeeper.core.vrrp.tracking.trackers import ProcessSpec, ScriptSpec
 from lvskeeper.daemon.compile.notify import script
 from lvskeeper.daemon.specs import router as router_specs
+lazy from lvskeeper.daemon.compile.vrrp_checks import checks_for_ipv6, compile_vrrp_check
 
 
 def scripts(vrrp: VrrpConfig, defaults: ScriptDefaults) -> Iterator[router_specs.TrackedScript]:
@@ -34,8 +35,6 @@ def checks(config: Config) -> dict[str, router_specs.TrackedCheck]:
     """Return each ``vrrp_check`` by its name."""
     if config.vrrp is None or not config.vrrp.checks:
         return {}
-    from lvskeeper.daemon.compile.vrrp_checks import checks_for_ipv6, compile_vrrp_check
-
     for_ipv6 = checks_for_ipv6(config.vrrp)
     return {
         block.name: compile_vrrp_check(block, config, for_ipv6=block.name in for_ipv6)

@@ -5,7 +5,7 @@ keepalived serves without them. As failures, they would put every director into 
 """
 
 from functools import partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -13,9 +13,8 @@ from lvskeeper.config.lint.scripts import UNTRACKED
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.model.vrrp import SyncGroup, VrrpInstance
 from lvskeeper.config.model.vrrp_resolve import used_names
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.compile.local_host import LocalHost
+lazy from lvskeeper.daemon.compile.local_host import LocalHost
+lazy from lvskeeper.daemon.compile.script_start import start_problem
 
 Tracker = TypeVar("Tracker", VrrpInstance, SyncGroup)
 
@@ -28,8 +27,6 @@ def without_unsafe_scripts(config: Config, host: "LocalHost | None") -> tuple[Co
     vrrp = config.vrrp
     if vrrp is None or not vrrp.globals.enable_script_security:
         return config, []
-    from lvskeeper.daemon.compile.script_start import start_problem
-
     examine = host.start_problem if host else partial(start_problem, service=None, is_daemon=True)
     roles = {script.name for script in vrrp.scripts if script.primary_only}
     used = used_names(vrrp, "track_script") - roles

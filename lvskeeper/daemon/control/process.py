@@ -16,7 +16,7 @@ import time
 from functools import partial
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 import msgspec
 
@@ -44,18 +44,19 @@ from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.kernel.system.safe_paths import held, located
 from lvskeeper.observe.views.access import DenyResult
 from lvskeeper.observe.views.snapshot import SOCKET_NAME, ReloadView, Snapshot
-
-if TYPE_CHECKING:
-    from lvskeeper.core.firewall.blocking_rule import BlockingRule
-    from lvskeeper.daemon.control.cluster import Cluster
-    from lvskeeper.daemon.control.kernel_reader import KernelReader
-    from lvskeeper.daemon.control.peer_firewall import PeerFirewall
-    from lvskeeper.daemon.control.remote_web import RemoteWeb
-    from lvskeeper.daemon.specs.cluster import ClusterSpec
-    from lvskeeper.daemon.specs.own_packets import OwnPackets
-    from lvskeeper.daemon.specs.web import WebSpec
-    from lvskeeper.observe.page.history import History
-    from lvskeeper.observe.views.nodes import ClusterView
+lazy from lvskeeper.core.firewall.blocking_rule import BlockingRule
+lazy from lvskeeper.daemon.control.api import serve
+lazy from lvskeeper.daemon.control.cluster import Cluster
+lazy from lvskeeper.daemon.control.kernel_reader import KernelReader
+lazy from lvskeeper.daemon.control.peer_firewall import PeerFirewall
+lazy from lvskeeper.daemon.control.remote_web import RemoteWeb
+lazy from lvskeeper.daemon.control.sampler import sample_forever
+lazy from lvskeeper.daemon.control.status_page import serve_web
+lazy from lvskeeper.daemon.specs.cluster import ClusterSpec
+lazy from lvskeeper.daemon.specs.own_packets import OwnPackets
+lazy from lvskeeper.daemon.specs.web import WebSpec
+lazy from lvskeeper.observe.page.history import History
+lazy from lvskeeper.observe.views.nodes import ClusterView
 
 BACKLOG: Final = 32
 """Connections that may wait while aiohttp is imported."""
@@ -174,8 +175,6 @@ class ControlServer:
             await asyncio.wait({self._in_cluster})
         self._cluster = self._in_cluster = None
         if spec is not None:
-            from lvskeeper.daemon.control.cluster import Cluster
-
             self._cluster = Cluster(spec, self.query, self._send_problem, self._send)
             self._in_cluster = asyncio.create_task(self._cluster.run())
 
@@ -189,8 +188,6 @@ class ControlServer:
         self._web_spec, self._remote_web, self._web_problem = spec, None, ""
         self._pages = None
         if spec is not None:
-            from lvskeeper.daemon.control.remote_web import RemoteWeb
-
             self._pages = RemoteWeb(
                 spec, self.get_snapshot, self._samples(), self._on_web_problem, self._on_web_refusal
             )
@@ -223,9 +220,6 @@ class ControlServer:
     def _samples(self) -> "History":
         """Return the samples for the graphs, which are taken from the first call on."""
         if self._history is None:
-            from lvskeeper.daemon.control.sampler import sample_forever
-            from lvskeeper.observe.page.history import History
-
             self._history = History()
             self._sampling = asyncio.create_task(sample_forever(self._history, self._run_dir))
         return self._history
@@ -293,8 +287,6 @@ class ControlServer:
 
     async def _with_kernel(self, reply: Response) -> Snapshot:
         if self._kernel is None:
-            from lvskeeper.daemon.control.kernel_reader import KernelReader
-
             self._kernel = KernelReader(self._run_dir)
         cluster = self._cluster.summary() if self._cluster is not None else None
         with GC.paused():  # garbage collection would double the time for a big table
@@ -314,22 +306,16 @@ class ControlServer:
             self._peers_blocked = ()
             return
         if self._firewall is None or self._firewall.packets != self._own_packets:
-            from lvskeeper.daemon.control.peer_firewall import PeerFirewall
-
             self._firewall = PeerFirewall(self._own_packets)
         self._peers_blocked = await self._firewall.blocking()
 
     async def _serve(self, listener: socket.socket) -> None:
         await _first_connection(listener)
-        from lvskeeper.daemon.control.api import serve
-
         await serve(listener, self.query, self.get_snapshot, self.view_cluster)
 
     async def _serve_web(self, listener: socket.socket) -> None:
         history = self._samples()
         await _first_connection(listener)
-        from lvskeeper.daemon.control.status_page import serve_web
-
         await serve_web(listener, self.get_snapshot, history)
 
 

@@ -7,7 +7,8 @@ import socket
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy import ssl
 
 from aiohttp import web
 
@@ -30,11 +31,7 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import index_of, ways_out
 from lvskeeper.kernel.system.renewed_files import RenewedFiles
 from lvskeeper.units import parse_address
-
-if TYPE_CHECKING:
-    import ssl
-
-    from lvskeeper.observe.page.history import History
+lazy from lvskeeper.observe.page.history import History
 
 MAX_PER_CLIENT: Final = 8
 """Connections of one address, so that a slow client leaves room for Prometheus."""

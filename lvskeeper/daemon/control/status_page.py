@@ -10,7 +10,7 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib import resources
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 import msgspec
 from aiohttp import web
@@ -24,9 +24,10 @@ from lvskeeper.observe.views.director import STALE_TIMEOUT
 from lvskeeper.observe.views.public import public
 from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import Snapshot
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.page.history import History
+lazy from lvskeeper.observe.metrics.exposition import CONTENT_TYPE, expose
+lazy from lvskeeper.observe.page.history import DAY, HOUR, History
+lazy from lvskeeper.observe.page.page import render_page, render_silence
+lazy from lvskeeper.observe.page.services import Choice
 
 MAX_CONNECTIONS: Final = 32
 """Connections to the status page at the same time."""
@@ -78,10 +79,6 @@ class Pages:
         self._pending_snapshot = None
 
     async def _page(self, history: "History", request: web.Request) -> web.Response:
-        from lvskeeper.observe.page.history import DAY, HOUR
-        from lvskeeper.observe.page.page import render_page, render_silence
-        from lvskeeper.observe.page.services import Choice
-
         query = request.query
         choice = Choice(query.get("q", ""), DAY if query.get("span") == DAY.name else HOUR)
         try:
@@ -98,8 +95,6 @@ class Pages:
             return _answer(503, body, "application/json")
 
     async def _metrics(self, request: web.Request) -> web.Response:
-        from lvskeeper.observe.metrics.exposition import CONTENT_TYPE, expose
-
         names = names_in(request)
         if unknown := [name for name in names if name not in SUITES]:
             return _answer(400, f"unknown names '{unknown[0]}'; use keepalived or node\n".encode())

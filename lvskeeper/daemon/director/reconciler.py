@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from collections.abc import Set as AbstractSet
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.kernel_info import Timeouts
@@ -91,9 +91,7 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import Address, format_duration
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.events.event import Event
+lazy from lvskeeper.observe.events.event import Event
 
 SCRIPT_TIMEOUT: Final = 5.0
 """Seconds that running scripts get to finish at shutdown."""

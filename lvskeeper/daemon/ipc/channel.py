@@ -3,7 +3,8 @@
 import asyncio
 import socket
 import struct
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar, final
+from typing import Final, TypeAlias, TypeVar, final
+lazy from collections.abc import Callable
 
 import msgspec
 
@@ -15,9 +16,6 @@ from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.events.event_ring import ForwardedEvent
 from lvskeeper.observe.views.director import ProblemView
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 MAX_MESSAGE: Final = 256 * 1024 * 1024
 """Largest message in bytes; 100,000 real servers that all differ need about a tenth."""

@@ -2,12 +2,14 @@
 
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple, final
+from typing import NamedTuple, final
+lazy from email.header import Header
+lazy from email.headerregistry import Address
+lazy from email.message import EmailMessage
+lazy from email.policy import EmailPolicy
+lazy from email.utils import formatdate, make_msgid
 
 from lvskeeper.units import escape_controls
-
-if TYPE_CHECKING:
-    from email.message import EmailMessage
 
 
 @final
@@ -40,12 +42,6 @@ def compose(
     sender: MailAddress, recipients: Iterable[MailAddress], subject: str, body: str, host: str
 ) -> "EmailMessage":
     """Return a mail with all headers; *host* is the name of this machine."""
-    # Imported here, because only the process that sends a mail needs these modules.
-    from email.header import Header
-    from email.headerregistry import Address
-    from email.message import EmailMessage
-    from email.policy import EmailPolicy
-    from email.utils import formatdate, make_msgid
 
     class WholeSubject(EmailPolicy):
         """Encodes a subject as a whole: Python 3.11 loses blanks between encoded parts."""

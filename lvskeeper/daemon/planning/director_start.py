@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TypeAlias
 
 from lvskeeper.core.access.policy import OTHERS, Gate, Policy
 from lvskeeper.core.access.rules import Table
@@ -46,9 +46,7 @@ from lvskeeper.kernel.netlink.rtnetlink import machine_addresses
 from lvskeeper.kernel.network.addresses import PlacedAddress, read_network
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.units import Address, format_address
-
-if TYPE_CHECKING:
-    from lvskeeper.core.ipvs.types import Entry
+lazy from lvskeeper.core.ipvs.types import Entry
 
 Health: TypeAlias = Mapping[str, tuple[Serving[DestKey], bool]]
 """By name of the virtual server: the servers in use, and whether it has its quorum."""

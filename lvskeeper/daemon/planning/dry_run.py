@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, assert_never, final
+from typing import Final, assert_never, final
 
 import msgspec
 from msgspec.structs import replace
@@ -80,9 +80,7 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.director import OverridesView
 from lvskeeper.observe.views.snapshot import Problem
-
-if TYPE_CHECKING:
-    from lvskeeper.core.health.pool import Serving
+lazy from lvskeeper.core.health.pool import Serving
 
 BEAT_INTERVAL: Final = 1.0
 """Seconds between two heartbeats to the supervisor."""

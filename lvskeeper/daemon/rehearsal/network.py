@@ -1,7 +1,7 @@
 """Which instances receive the adverts of which others, by the real encoder and validation."""
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
@@ -13,9 +13,7 @@ from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.units import NO_ADDRESS, Address
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.specs.router import InstanceConfig
+lazy from lvskeeper.daemon.specs.router import InstanceConfig
 
 WALL: Final = 1.7e9
 """The time of day on all nodes."""

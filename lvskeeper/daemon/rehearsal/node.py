@@ -17,6 +17,7 @@ from lvskeeper.daemon.compile.router import compile_router, written_tracks
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, ResourceConfig, RouterSpec
 from lvskeeper.units import Address
+lazy from lvskeeper.daemon.compile.director import compile_director
 
 SCRIPT_RESULT_DELAY: Final = 0.02
 """Seconds that a script takes, unless it hangs until its timeout."""
@@ -53,8 +54,6 @@ class Node:
         """Its virtual servers."""
         if not self.config.served:
             return DirectorSpec()
-        from lvskeeper.daemon.compile.director import compile_director
-
         return compile_director(self.config)
 
     @cached_property

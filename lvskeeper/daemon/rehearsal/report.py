@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -13,9 +13,7 @@ from lvskeeper.daemon.rehearsal.mistakes import names
 from lvskeeper.daemon.rehearsal.play import Outcome
 from lvskeeper.daemon.rehearsal.rehearsal import Finding, Rehearsal, listed
 from lvskeeper.units import format_address, format_count
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.rehearsal.layout import AddressSet
+lazy from lvskeeper.daemon.rehearsal.layout import AddressSet
 
 HARMLESS: Final = "any other single failure"
 

@@ -7,7 +7,7 @@ after an advert, which is the worst moment.
 from collections import deque
 from collections.abc import Iterable, Iterator
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
@@ -21,9 +21,7 @@ from lvskeeper.daemon.rehearsal.network import Network
 from lvskeeper.daemon.rehearsal.node import Member, Node, status_of
 from lvskeeper.daemon.rehearsal.roles import role_status, role_tracks
 from lvskeeper.daemon.rehearsal.watching import Watching
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.types import InstanceKey
+lazy from lvskeeper.core.vrrp.types import InstanceKey
 
 ROUNDS: Final = 6
 """Master-down times after which routers that still change their states are unstable."""

@@ -8,6 +8,9 @@ import os
 import stat
 from pathlib import Path
 from typing import Final
+lazy import shutil
+
+lazy from lvskeeper.daemon.runtime.runtime_dir import is_taken
 
 PARENT: Final = Path("/dev/shm")  # noqa: S108 - dir_in_use() checks the owner
 
@@ -35,10 +38,6 @@ def dir_in_use(run_dir: Path) -> Path:
 def dir_for_start(run_dir: Path) -> Path:
     """Return the folder for a new daemon, with the state files of the last one."""
     if is_read_only(run_dir):
-        import shutil
-
-        from lvskeeper.daemon.runtime.runtime_dir import is_taken
-
         with contextlib.suppress(OSError):  # the spare exists, or the start reports the error
             if not is_taken(run_dir):
                 _spare_of(run_dir).mkdir(mode=0o755)

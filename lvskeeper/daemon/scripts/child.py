@@ -20,6 +20,7 @@ import subprocess
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, TypeVar, final
+lazy import shutil
 
 from msgspec import Struct
 
@@ -415,8 +416,6 @@ def find_script(name: str, folders: str = PATH) -> str | None:
     """Return *name* if it is a path, else the program of this name in *folders*."""
     if "/" in name:
         return name
-    import shutil  # it loads three compressors, a megabyte in each role
-
     return shutil.which(name, path=folders)
 
 

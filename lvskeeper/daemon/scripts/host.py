@@ -44,6 +44,7 @@ from lvskeeper.daemon.scripts.security import refusal, weak_command
 from lvskeeper.keepalived_rules import KeepalivedRules
 from lvskeeper.kernel.system.capabilities import inherited
 from lvskeeper.kernel.system.scheduling import drop_oom_protection
+lazy from lvskeeper.daemon.scripts.startable import file_problem
 
 ACCOUNT_CACHE_TIMEOUT: Final = 60.0
 """Seconds until a user and group are looked up again."""
@@ -341,8 +342,6 @@ def _require_safe(program: str, who: Identity, *, secure: bool) -> None:
 def _why_unstarted(error: OSError | ValueError | LookupError, program: str) -> str:
     """Return the reason for *error*; the kernel may call a file missing although it exists."""
     if isinstance(error, OSError) and error.errno in {errno.ENOENT, errno.ENOEXEC}:
-        from lvskeeper.daemon.scripts.startable import file_problem
-
         path = locate(program, None, "")
         problem = path and file_problem(path, "", lambda *_: True, lambda name: name)
         if problem and not problem.missing:

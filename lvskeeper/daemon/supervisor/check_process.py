@@ -17,6 +17,7 @@ from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
+lazy from lvskeeper.daemon.tracking.check_process import checks_main
 
 PING_INTERVAL: Final = 10.0
 MISSED_PINGS: Final = 3
@@ -52,8 +53,6 @@ class CheckProcess(SideProcess):
 
     @override
     def _main(self, sock: socket.socket) -> int:
-        from lvskeeper.daemon.tracking.check_process import checks_main
-
         return checks_main(sock, self._router)
 
     @override

@@ -36,6 +36,7 @@ from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.snapshot import SOCKET_NAME
 from lvskeeper.units import format_duration
+lazy from lvskeeper.daemon.control.node_changes import event_of
 
 MISSED_BEATS: Final = 6
 """Missed heartbeats after which the process counts as stuck.
@@ -169,8 +170,6 @@ class ControlProcess(SideProcess):
                         case OrdersCompared(at=at):
                             self.orders_at = at
                         case NodesChanged() | MastersChanged():
-                            from lvskeeper.daemon.control.node_changes import event_of
-
                             self._emit(event_of(message))
         finally:
             watching.cancel()

@@ -3,7 +3,8 @@
 import asyncio
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
+lazy from collections.abc import Callable
 
 import msgspec
 
@@ -14,9 +15,6 @@ from lvskeeper.daemon.supervisor.event_writer import EventWriter
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.event_ring import Entry, EventRing, EventsView
 from lvskeeper.observe.logs.render import Emit
-
-if TYPE_CHECKING:
-    from collections.abc import Callable
 
 MAX_READ_TIMEOUT: Final = 30.0
 """Seconds. Longest time that a reader may wait for an event."""

@@ -7,6 +7,7 @@ import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final, final
+lazy import gzip
 
 import msgspec
 
@@ -97,8 +98,6 @@ class FlightRecorder:
 
     async def write(self, reason: str) -> Path:
         """Write a recording and return its path; raise :class:`RequestError` if that fails."""
-        import gzip
-
         began = time.monotonic()
         parts: list[msgspec.Raw] = []
         problems: list[str] = []

@@ -12,6 +12,7 @@ import socket
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, final
+lazy import smtplib
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -66,8 +67,6 @@ def mail_main(spec: MailSpec, subject: str, body: str) -> Callable[[socket.socke
 
 
 def _send(spec: MailSpec, subject: str, body: str) -> _Outcome:
-    import smtplib
-
     # Many servers refuse a sender or a greeting without a domain
     host = socket.getfqdn()
     written = {parse_mail_address(text): text for text in spec.recipients}

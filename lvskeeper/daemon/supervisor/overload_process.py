@@ -23,6 +23,7 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_duration
+lazy from lvskeeper.daemon.overload.process import overload_main
 
 INTERVAL: Final = 1.0
 
@@ -85,8 +86,6 @@ class OverloadProcess(SideProcess):
 
     @override
     def _main(self, sock: socket.socket) -> int:
-        from lvskeeper.daemon.overload.process import overload_main
-
         return overload_main(sock, self._packets, self._tables, of_ipvs=self._namespace is not None)
 
     @override

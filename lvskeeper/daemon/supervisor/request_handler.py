@@ -5,7 +5,8 @@ import contextlib
 import os
 import time
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, assert_never, final
+from typing import Final, assert_never, final
+lazy from collections.abc import Callable, Iterable
 
 import msgspec
 
@@ -60,9 +61,6 @@ from lvskeeper.observe.views.snapshot import (
     ReloadView,
     RoleView,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
 
 ROLE_TIMEOUT: Final = 3.0
 """Seconds. How long a role may take to answer; it sends a heartbeat every second."""

@@ -4,7 +4,7 @@ import asyncio
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Generic, TypeVar, final
+from typing import Final, Generic, TypeVar, final
 
 from lvskeeper.daemon.ipc.channel import Loaded
 from lvskeeper.daemon.ipc.requests import NOTHING
@@ -19,11 +19,10 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager
 from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.director import ProblemView
+lazy from lvskeeper.daemon.supervisor.check_process import CheckProcess
+lazy from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
 
-if TYPE_CHECKING:
-    # These are imported only for a configuration that needs them, to save memory.
-    from lvskeeper.daemon.supervisor.check_process import CheckProcess
-    from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
+# These are imported only for a configuration that needs them, to save memory.
 
 Process = TypeVar("Process", bound=SideProcess)
 
@@ -115,8 +114,6 @@ class SideProcesses:
         return loaded.has_checks and self._check_socket is not None
 
     def _make_checks(self, _loaded: Loaded) -> "list[CheckProcess]":
-        from lvskeeper.daemon.supervisor.check_process import CheckProcess
-
         assert self._check_socket is not None
         return [CheckProcess(self._check_socket, self._emit)]
 
@@ -124,8 +121,6 @@ class SideProcesses:
         return loaded.snmp != NOTHING and not self._dry_run
 
     def _make_snmp(self, _loaded: Loaded) -> "list[SnmpProcess]":
-        from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
-
         # The events of the start become traps; those before a reload that enables SNMP do not.
         after = self._handler.event_history.ring.last if self._has_started else 0
         return [SnmpProcess(self._run_dir, self._roles, self._handler, self._emit, after)]

@@ -17,6 +17,7 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager
 from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
+lazy from lvskeeper.daemon.snmp.agent import snmp_main
 
 
 @final
@@ -52,8 +53,6 @@ class SnmpProcess(SideProcess):
 
     @override
     def _main(self, sock: socket.socket) -> int:
-        from lvskeeper.daemon.snmp.agent import snmp_main
-
         return snmp_main(sock, self._run_dir)
 
     @override

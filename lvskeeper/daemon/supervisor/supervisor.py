@@ -12,7 +12,7 @@ import socket
 import time
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TextIO, TypeVar, assert_never, final
+from typing import Final, TextIO, TypeVar, assert_never, final
 
 import msgspec
 from msgspec import Struct
@@ -75,9 +75,12 @@ from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.snapshot import ReloadView
 from lvskeeper.units import format_duration
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.supervisor.mail_queue import MailQueue
+lazy from lvskeeper.daemon.specs.common import MailSpec
+lazy from lvskeeper.daemon.supervisor.cleanup import left_behind
+lazy from lvskeeper.daemon.supervisor.keepalived_dump import KeepalivedDumper
+lazy from lvskeeper.daemon.supervisor.lifetime_scripts import run_to_end
+lazy from lvskeeper.daemon.supervisor.mail_queue import MailQueue
+lazy from lvskeeper.daemon.supervisor.problem_watch import ProblemWatch
 
 START_RETRY_DELAY: Final = 0.5
 """Seconds between two attempts to apply the first configuration."""
@@ -223,8 +226,6 @@ class Supervisor:
     def _showing_problems(self, tasks: asyncio.TaskGroup) -> Iterator[None]:
         with contextlib.ExitStack() as stack:
             if self._systemd_status.is_wanted:
-                from lvskeeper.daemon.supervisor.problem_watch import ProblemWatch
-
                 answer = self._request_handler.answer
                 watch = ProblemWatch(answer, self._event_history, self._systemd_status)
                 stack.callback(tasks.create_task(watch.run()).cancel)
@@ -253,9 +254,6 @@ class Supervisor:
             loop.add_signal_handler(number, self._request_dump, name)
 
     def _request_dump(self, name: str) -> None:
-        # Imported late, with the modules for VRRP that it needs
-        from lvskeeper.daemon.supervisor.keepalived_dump import KeepalivedDumper
-
         folder = self._settings.dump_dir or self._settings.run_dir
         running = self._reloads.running
         path = folder / (running.dumps.get(name, name) if running else name)
@@ -339,8 +337,6 @@ class Supervisor:
         ipvs_moved = choose_ipvs_namespace(names.ipvs)
         moved = daemon_moved or ipvs_moved
         if (before := read_namespaces(run_dir)) != names:
-            from lvskeeper.daemon.supervisor.cleanup import left_behind
-
             is_elsewhere = before != Namespaces() or moved
             if is_elsewhere and left_behind(run_dir):
                 raise OperatorError(
@@ -364,8 +360,6 @@ class Supervisor:
             await self._run_script("stop", script, scripts.shutdown_limit, scripts.secure)
 
     async def _run_script(self, when: str, script: Script, limit: float, secure: bool) -> None:
-        from lvskeeper.daemon.supervisor.lifetime_scripts import run_to_end
-
         await run_to_end(f"the daemon's {when}", script, limit, self._emit, secure=secure)
 
     async def _apply_first(self, loaded: Loaded) -> Applied | Failed:
@@ -510,9 +504,6 @@ class Supervisor:
                 assert_never(news)
 
     def _post_mail(self, mail: Mail) -> None:
-        from lvskeeper.daemon.specs.common import MailSpec
-        from lvskeeper.daemon.supervisor.mail_queue import MailQueue
-
         if self._mails is None:
             self._mails = MailQueue(self._on_mail)
         settings = msgspec.json.decode(mail.settings, type=MailSpec)

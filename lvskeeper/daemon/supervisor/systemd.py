@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection, Iterable, MutableMapping
 from typing import Final, final
 
 from msgspec import Struct, field
+lazy import asyncio_dgram
 
 from lvskeeper.daemon.ipc.channel import Applied, Heartbeat
 from lvskeeper.daemon.specs.role_name import RoleName
@@ -91,8 +92,6 @@ class SystemdNotifier:
 
     async def _deliver(self) -> None:
         """Send the messages in order; wait while systemd's queue is full."""
-        import asyncio_dgram
-
         address = self._address.replace("@", "\0", 1)
         message = b""
         while True:

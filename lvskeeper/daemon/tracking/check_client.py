@@ -6,15 +6,13 @@ import socket
 import time
 from collections.abc import Callable, Collection
 from itertools import count
-from typing import TYPE_CHECKING, Final, NamedTuple, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 
 from lvskeeper.daemon.ipc.checks import NO_ANSWER, CheckOrder, CheckVerdict
 from lvskeeper.daemon.specs.router import TrackedCheck
-
-if TYPE_CHECKING:
-    from lvskeeper.core.health.causes import Diagnosis
+lazy from lvskeeper.core.health.causes import Diagnosis
 
 ANSWER_TIMEOUT: Final = 2.0
 """Seconds after a check's own timeout until it counts as not run."""

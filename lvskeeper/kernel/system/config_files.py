@@ -10,11 +10,15 @@ from glob import glob, has_magic
 from pathlib import Path
 from shlex import quote
 from typing import Final, final
+lazy import grp
+lazy import pwd
 
 from lvskeeper.config.diagnostics.source import Surroundings
 from lvskeeper.config.syntax.glob_braces import expand_braces
 from lvskeeper.keepalived_rules import SCRIPT_USER
 from lvskeeper.kernel.system.weak_place import Weakness, find_weakness
+lazy from lvskeeper.kernel.system.accounts import run_lookup
+lazy from lvskeeper.kernel.system.capabilities import effective
 
 MAX_SIZE: Final = 64 * 1024 * 1024
 """Bytes. Largest file that is read."""
@@ -140,10 +144,6 @@ def _is_of_system(group: int) -> bool:
 
 
 def _service_group() -> int | None:
-    import grp
-
-    from lvskeeper.kernel.system.accounts import run_lookup
-
     with suppress(LookupError, TimeoutError):
         return run_lookup(lambda: grp.getgrnam(SERVICE_GROUP)).gr_gid
     return None
@@ -165,11 +165,6 @@ def local_surroundings(
 
 def _script_user() -> str:
     """Return keepalived's user for scripts, if it exists and this process can change to it."""
-    import pwd
-
-    from lvskeeper.kernel.system.accounts import run_lookup
-    from lvskeeper.kernel.system.capabilities import effective
-
     with suppress(LookupError, TimeoutError):
         if "SETUID" in effective():
             return run_lookup(lambda: pwd.getpwnam(SCRIPT_USER)).pw_name

@@ -10,6 +10,8 @@ import threading
 import time
 from pathlib import Path
 from typing import Final
+lazy import ctypes
+lazy import tempfile
 
 PROC: Final = Path("/proc")
 
@@ -30,8 +32,6 @@ def pidfd_open(pid: int) -> int:
     """
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
-    import ctypes
-
     descriptor: int = ctypes.CDLL(None, use_errno=True).syscall(_PIDFD_OPEN, pid, 0)
     if descriptor < 0:
         number = ctypes.get_errno()
@@ -80,8 +80,6 @@ def open_memory_file(name: str) -> int:
     except OSError as error:
         if error.errno not in _UNKNOWN:
             raise
-    import tempfile
-
     with tempfile.TemporaryFile() as file:
         # As with a memory file, a script of another user can then open it as /dev/stdin.
         os.fchmod(file.fileno(), 0o666)

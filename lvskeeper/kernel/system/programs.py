@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from typing import Final
+lazy import shutil
 
 from lvskeeper.kernel.system.older_kernels import open_exit_descriptor, open_memory_file
 
@@ -40,8 +41,6 @@ _ROOM: Final = 1024
 
 def find_program(name: str) -> str | None:
     """Return the path of the program *name* in PATH or :data:`SEARCH_PATH`, if it is there."""
-    import shutil
-
     return shutil.which(name, path=f"{os.environ.get('PATH', '')}:{SEARCH_PATH}")
 
 

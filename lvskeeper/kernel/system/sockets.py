@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable
 from functools import cache
 from struct import Struct
 from typing import Final, TypeAlias
+lazy import ctypes
 
 SO_ATTACH_FILTER: Final = 26
 SO_SNDBUFFORCE: Final = 32
@@ -58,8 +59,6 @@ def read_time_stamp(data: bytes) -> float:
 
 def attach_filter(receiver: socket.socket, program: Iterable[Instruction]) -> None:
     """Make the kernel drop packets for which *program*, in classic BPF, returns 0."""
-    import ctypes
-
     code = b"".join(_INSTRUCTION.pack(*instruction) for instruction in program)
     block = ctypes.create_string_buffer(code, len(code))
     value = _PROGRAM.pack(len(code) // _INSTRUCTION.size, ctypes.addressof(block))
@@ -80,6 +79,4 @@ def disconnect(sock: socket.SocketType) -> bool:
 
 @cache
 def _connect() -> Callable[[int, bytes, int], int]:
-    import ctypes
-
     return ctypes.CDLL(None).connect

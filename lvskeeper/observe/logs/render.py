@@ -7,7 +7,9 @@ import sys
 import time
 from collections.abc import Callable
 from enum import Enum
-from typing import TYPE_CHECKING, Final, Protocol, TextIO, TypeAlias, cast, final
+from typing import Final, Protocol, TextIO, TypeAlias, cast, final
+
+lazy from structlog.typing import EventDict, Processor, WrappedLogger
 
 from lvskeeper.observe.events.catalogue import LogLinesLost
 from lvskeeper.observe.events.event import Event, Level
@@ -17,11 +19,8 @@ from lvskeeper.observe.logs.structlog_without_rich import structlog
 from lvskeeper.observe.logs.syslog import SyslogStream
 from lvskeeper.observe.logs.values import format_value, to_json
 from lvskeeper.units import escape_controls
-
-if TYPE_CHECKING:
-    from structlog.typing import EventDict, Processor, WrappedLogger
-
-    from lvskeeper.observe.logs.keepalived_log import Line
+lazy from lvskeeper.observe.logs import keepalived_log
+lazy from lvskeeper.observe.logs.keepalived_log import Line
 
 Emit: TypeAlias = Callable[[Event], None]
 """A function that logs an event."""
@@ -105,8 +104,6 @@ def make_emit(
     )
     lines_of = None
     if compat is not Compat.OFF:  # it imports the events of all roles
-        from lvskeeper.observe.logs import keepalived_log
-
         lines_of = keepalived_log.lines_of
 
     def write(event: Event) -> None:

@@ -3,7 +3,7 @@
 import json
 import os
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import pytest
 from config.test_golden import NAMES, load_bad
@@ -17,9 +17,6 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, printable
 from lvskeeper.config.load import load
 from lvskeeper.config.reference.codes import render
 from lvskeeper.config.syntax.include import MAX_DEPTH
-
-if TYPE_CHECKING:
-    from lvskeeper.config.diagnostics.diagnostic import Diagnostic
 
 PAGE = ROOT / "docs/reference/diagnostics.md"
 WRITE = os.environ.get("LVSKEEPER_GOLDEN") == "write"

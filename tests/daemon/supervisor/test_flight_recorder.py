@@ -4,7 +4,6 @@ import asyncio
 import os
 import signal
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
@@ -16,9 +15,7 @@ from lvskeeper.daemon.supervisor import flight_recorder as room
 from lvskeeper.daemon.supervisor.flight_recorder import FlightRecorder
 from lvskeeper.observe.events.event_ring import Entry, EventRing, ForwardedEvent
 from lvskeeper.observe.views.recording import RouterFlight, read_flight
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.events.event import Event
+lazy from lvskeeper.observe.events.event import Event
 
 pytestmark = [pytest.mark.integration, pytest.mark.asyncio, pytest.mark.steady_clock(skip=False)]
 

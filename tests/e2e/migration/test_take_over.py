@@ -4,7 +4,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import subprocess
 
 import pytest
 from support.keepalived.keepalived_site import WAIT_TIMEOUT, KeepalivedSite, keepalived_site
@@ -13,9 +13,6 @@ from support.waiting import wait_until
 from lvskeeper.lab.clients.longlived import LongLived
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.topology import VIPS4, real_server
-
-if TYPE_CHECKING:
-    import subprocess
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.ipvs, pytest.mark.timeout(300)]
 

@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING
+lazy import subprocess
 
 import pytest
 from support.daemon.own_user import NOBODY, as_nobody
@@ -17,9 +17,6 @@ from support.waiting import wait_until
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.lab.servers import Server, start_servers
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, real_server
-
-if TYPE_CHECKING:
-    import subprocess
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long, pytest.mark.timeout(300)]
 

@@ -6,7 +6,7 @@ import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import msgspec
 import pytest
@@ -30,9 +30,7 @@ from lvskeeper.daemon.ipc.requests import Request, Response, RoleQuestion
 from lvskeeper.daemon.planning.dry_run import DryRun
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.events.event_ring import ForwardedEvent
+lazy from lvskeeper.observe.events.event_ring import ForwardedEvent
 
 C = TypeVar("C")
 PORTS = (8091, 8092, 8093)

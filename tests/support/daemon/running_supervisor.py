@@ -9,7 +9,6 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from io import StringIO
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -28,9 +27,7 @@ from lvskeeper.daemon.specs.load_options import LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.supervisor import Settings, Supervisor
 from lvskeeper.observe.events.event import Event
-
-if TYPE_CHECKING:
-    from lvskeeper.errors import ExitStatus
+lazy from lvskeeper.errors import ExitStatus
 
 GOOD = """
 virtual_server 198.51.100.1 80 {

@@ -3,17 +3,14 @@
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from lvskeeper.config.load import load
 from lvskeeper.config.model.vrrp_resolve import priority_of
 from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 from lvskeeper.units import format_address
 from versus_keepalived.vrrp.files import GLOBALS, Case, Item
-
-if TYPE_CHECKING:
-    from lvskeeper.config.model.vrrp import VrrpInstance
-    from lvskeeper.config.model.vrrp_config import VrrpConfig
+lazy from lvskeeper.config.model.vrrp import VrrpInstance
+lazy from lvskeeper.config.model.vrrp_config import VrrpConfig
 
 LOWER = 10
 LEFT_OUT = re.compile(

@@ -14,6 +14,9 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.observe.events.access import ListUnusable
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
+lazy from lvskeeper.config.values.list_file import TooManyEntriesError, parse_list
+lazy from lvskeeper.config.values.value_error import BadValueError
+lazy from lvskeeper.kernel.system.config_files import LocalFiles
 
 NAME: Final = "lists.json"
 
@@ -102,11 +105,6 @@ class ListFiles:
 
 def _parse(name: str) -> Networks | str:
     """Return the list *name* from its file, or why that is impossible."""
-    # A director whose lists are all readable does not need the configuration parser.
-    from lvskeeper.config.values.list_file import TooManyEntriesError, parse_list
-    from lvskeeper.config.values.value_error import BadValueError
-    from lvskeeper.kernel.system.config_files import LocalFiles
-
     try:
         return parse_list(LocalFiles().read_text(_file_of(name)))
     except OSError as error:

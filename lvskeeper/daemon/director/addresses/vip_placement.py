@@ -7,7 +7,7 @@ With ``ha_suspend``, checks pause while the addresses of their virtual server ar
 
 from collections.abc import Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
-from typing import TYPE_CHECKING, final
+from typing import final
 
 from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.director.addresses.host_addresses import (
@@ -27,9 +27,7 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_address
-
-if TYPE_CHECKING:
-    from lvskeeper.units import Address
+lazy from lvskeeper.units import Address
 
 
 @final

@@ -12,7 +12,7 @@ from functools import partial
 from itertools import chain, islice
 from math import inf
 from time import monotonic
-from typing import TYPE_CHECKING, Final, TypeAlias, final
+from typing import Final, TypeAlias, final
 
 from lvskeeper.core.health.agent import AgentState
 from lvskeeper.core.health.checker import SILENT_INTERVALS, Checker
@@ -46,9 +46,7 @@ from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import Address
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.director.checks.file_check import FileProber
+lazy from lvskeeper.daemon.director.checks.file_check import FileProber
 
 MAX_STARTS: Final = 64
 """Most probes that may wait for the event loop to start them; further probes stay due."""
@@ -369,8 +367,6 @@ class HealthLoop:
     def _follow_files(self, specs: list[CheckSpec]) -> None:
         """Watch the files of *specs*, and no others."""
         if specs and self._files is None:
-            from lvskeeper.daemon.director.checks.file_check import FileProber
-
             self._files = FileProber(self._on_file, self._emit)
         if self._files is not None:
             self._files.follow(specs)

@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Final, final, override
+from typing import Final, final, override
 
 from msgspec.structs import replace
 
@@ -19,9 +19,7 @@ from lvskeeper.kernel.nft.firewalls import read_firewalls
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.views.director import IpvsProcessView
-
-if TYPE_CHECKING:
-    from lvskeeper.core.firewall.listing import FirewallTable
+lazy from lvskeeper.core.firewall.listing import FirewallTable
 
 FIREWALL_INTERVAL: Final = 1.0
 """Seconds between two polls of the generation of nftables."""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import AbstractContextManager, nullcontext
 from itertools import cycle, islice
-from typing import TYPE_CHECKING, Final, NamedTuple, assert_never, final
+from typing import Final, NamedTuple, assert_never, final
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -41,9 +41,7 @@ from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number, switched
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
+lazy from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
 
 SLICE: Final = 256
 """Operations per send; the event loop runs between two slices (5 to 10 ms)."""

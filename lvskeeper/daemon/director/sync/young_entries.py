@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, final, override
+from typing import Final, final, override
 
 from lvskeeper.core.sync.role import Role
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
-
-if TYPE_CHECKING:
-    from lvskeeper.core.ipvs.types import DestKey
+lazy from lvskeeper.core.ipvs.types import DestKey
 
 PAUSES: Final = (0.0, 0.15, 0.5)
 """Seconds before each listing: the VIP may leave a moment after VRRP's report."""

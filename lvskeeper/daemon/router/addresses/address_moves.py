@@ -7,7 +7,8 @@ the address until a master of the new instance has it.
 
 import time
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias, final, override
+from typing import Final, NamedTuple, TypeAlias, final, override
+lazy import asyncio
 
 from msgspec.structs import replace
 
@@ -25,9 +26,6 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events.vips import VipMoving
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.units import NO_ADDRESS, Address, format_address
-
-if TYPE_CHECKING:
-    import asyncio
 
 OnLink: TypeAlias = tuple[str, Address]
 """The interface of an instance, and one of its addresses."""

@@ -1,8 +1,9 @@
 """Detect other machines' ARP or ND claims of a master's addresses, and announce them again."""
 
 from math import inf
-from typing import TYPE_CHECKING, Final, final, override
+from typing import Final, final, override
 from weakref import WeakKeyDictionary
+lazy import asyncio
 
 from msgspec.structs import replace
 
@@ -27,9 +28,6 @@ from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.units import Address, format_address, format_duration
-
-if TYPE_CHECKING:
-    import asyncio
 
 UPDATE_DELAY: Final = 0.05
 """Seconds from a transition to the update of the sockets. Several transitions often come together.

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
@@ -15,10 +15,8 @@ from lvskeeper.daemon.specs.router import InstanceConfig
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.types import InstanceKey
-    from lvskeeper.core.vrrp.wire.packet import ChecksumKind
+lazy from lvskeeper.core.vrrp.types import InstanceKey
+lazy from lvskeeper.core.vrrp.wire.packet import ChecksumKind
 
 
 @final

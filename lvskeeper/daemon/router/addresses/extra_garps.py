@@ -1,14 +1,12 @@
 """``garp_extra_if``: announce a master's addresses on the interfaces without adverts."""
 
 from math import inf
-from typing import TYPE_CHECKING, Final, final, override
+from typing import Final, final, override
 from weakref import WeakKeyDictionary
 
 from lvskeeper.core.vrrp.announce import Announcement
 from lvskeeper.daemon.router.base.component import Component, Shared
-
-if TYPE_CHECKING:
-    from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
+lazy from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 
 
 @final

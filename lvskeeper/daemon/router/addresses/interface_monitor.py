@@ -8,7 +8,8 @@ to :class:`CrashRecovery`.
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from math import inf
-from typing import TYPE_CHECKING, Final, assert_never, final, override
+from typing import Final, assert_never, final, override
+lazy import asyncio
 
 from msgspec.structs import replace
 
@@ -42,9 +43,6 @@ from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.units import NO_ADDRESS, Address, format_address
-
-if TYPE_CHECKING:
-    import asyncio
 
 _MONITORED: Final = frozenset({
     FaultKind.INTERFACE_DOWN, FaultKind.INTERFACE_MISSING, FaultKind.BASE_INTERFACE_DOWN,

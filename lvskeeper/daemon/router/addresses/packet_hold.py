@@ -5,7 +5,7 @@ import contextlib
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from math import inf
-from typing import TYPE_CHECKING, Final, final, override
+from typing import Final, final, override
 
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
@@ -13,9 +13,7 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.nft.takeover_hold import HoldSwitch
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.types import InstanceKey
+lazy from lvskeeper.core.vrrp.types import InstanceKey
 
 MIN_HOLD_INTERVAL: Final = 0.1
 """Minimum seconds between two holds, because all instances of a sync group take over together."""

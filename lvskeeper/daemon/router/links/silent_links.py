@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from math import inf
-from typing import TYPE_CHECKING, Final, NamedTuple, final, override
+from typing import Final, NamedTuple, final, override
 
 from msgspec.structs import replace
 
@@ -18,12 +18,10 @@ from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import InstanceView, LinkView, RouterView
 from lvskeeper.units import format_address, format_duration
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.links.link import Link
-    from lvskeeper.core.vrrp.links.peers import Peer
-    from lvskeeper.core.vrrp.links.watch import LinkWatch
-    from lvskeeper.daemon.router.links.heartbeats import Heartbeats
+lazy from lvskeeper.core.vrrp.links.link import Link
+lazy from lvskeeper.core.vrrp.links.peers import Peer
+lazy from lvskeeper.core.vrrp.links.watch import LinkWatch
+lazy from lvskeeper.daemon.router.links.heartbeats import Heartbeats
 
 REPORT_DELAY: Final = 2.0
 """Seconds for which heartbeats must pass on another link only; the tests have ended by then."""
@@ -56,8 +54,6 @@ class SilentLinks(Component):
     @override
     def after_instances(self, spec: RouterSpec, before: BeforeReload | None) -> None:
         if spec.watch is not None and self._heartbeats is None:
-            from lvskeeper.daemon.router.links.heartbeats import Heartbeats
-
             self._heartbeats = Heartbeats(self._shared)
         if self._heartbeats is not None:
             self._heartbeats.configure(spec)

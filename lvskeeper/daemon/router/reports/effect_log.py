@@ -1,7 +1,7 @@
 """Log the effects of the state machines and of the election."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final, assert_never, final, override
+from typing import Final, assert_never, final, override
 from weakref import WeakKeyDictionary
 
 from lvskeeper.core.election import effects as out
@@ -15,9 +15,7 @@ from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.units import Address, address_text, format_address, format_duration
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.types import InstanceKey
+lazy from lvskeeper.core.vrrp.types import InstanceKey
 
 
 @final

@@ -2,7 +2,8 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Final, final, override
+from typing import Final, final, override
+lazy from asyncio import TimerHandle
 
 from msgspec.structs import replace
 
@@ -16,9 +17,6 @@ from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import InstanceView
-
-if TYPE_CHECKING:
-    from asyncio import TimerHandle
 
 SCRIPT_TIMEOUT: Final = 2.0
 """Seconds that notify scripts get to finish at a stop."""

@@ -2,7 +2,8 @@
 
 import socket
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Final, final, override
+from typing import Final, final, override
+lazy import asyncio
 
 from msgspec.structs import replace
 
@@ -26,9 +27,6 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.units import NO_ADDRESS, Address, format_address
-
-if TYPE_CHECKING:
-    import asyncio
 
 SESSION_TIMEOUT: Final = 5.0
 """Seconds without a session to the master after which a backup reports the missing session."""

@@ -1,15 +1,13 @@
 """Logs when an instance with ``primary_only`` finds no primary, or two."""
 
-from typing import TYPE_CHECKING, final, override
+from typing import final, override
 
 from lvskeeper.core.election.primaries import masterless_for, second_primary_for
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import State
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.observe.events.vrrp import VrrpPrimaries
-
-if TYPE_CHECKING:
-    from lvskeeper.core.vrrp.types import InstanceKey
+lazy from lvskeeper.core.vrrp.types import InstanceKey
 
 
 @final

@@ -1,7 +1,7 @@
 """The instances of the router: their state machines and their data. Only the driver changes it."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Final, final
+from typing import Final, final
 
 from lvskeeper.core.vrrp.machine.group import SyncGroup
 from lvskeeper.core.vrrp.machine.instance import Instance
@@ -13,9 +13,7 @@ from lvskeeper.core.vrrp.tracking.priority import Status, Track, TrackId
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.specs.router import InstanceConfig
-
-if TYPE_CHECKING:
-    from lvskeeper.units import Address
+lazy from lvskeeper.units import Address
 
 
 @final

@@ -1,7 +1,5 @@
 """What SYN cookies promise, from what the real servers were found to offer."""
 
-from typing import TYPE_CHECKING
-
 import pytest
 
 from lvskeeper.core.health.spec import TcpOffer
@@ -15,9 +13,7 @@ from lvskeeper.daemon.specs.director import (
 )
 from lvskeeper.observe.events.syn_cookies import SynProxyMismatch
 from lvskeeper.units import parse_address
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.events.event import Event
+lazy from lvskeeper.observe.events.event import Event
 
 KEY = ServiceKey(Family.INET, Protocol.TCP, parse_address("192.0.2.1"), 80)
 ONE, TWO = (DestKey(parse_address(f"198.51.100.{number}"), 8080) for number in (1, 2))

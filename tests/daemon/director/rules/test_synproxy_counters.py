@@ -4,7 +4,6 @@ import socket
 from collections.abc import Iterator
 from pathlib import Path
 from struct import Struct
-from typing import TYPE_CHECKING
 
 import pytest
 from msgspec.structs import replace
@@ -23,9 +22,7 @@ from lvskeeper.daemon.specs.director import (
 from lvskeeper.kernel.nft.synproxy_stats import read_counters
 from lvskeeper.observe.events.syn_cookies import SynCounters, SynFloodEnded, SynFloodStarted
 from lvskeeper.units import parse_address
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.events.event import Event
+lazy from lvskeeper.observe.events.event import Event
 
 PLAIN = VirtualServerSpec(
     "web",

@@ -1,7 +1,6 @@
 """The events while virtual servers pass from one configuration to the next."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import pytest
 from support.ipvs.fake_ipvs import FakeIpvs
@@ -14,9 +13,7 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.director_message import read_director
 from lvskeeper.kernel.ipvs.client import IpvsClient
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.events.event import Event
+lazy from lvskeeper.observe.events.event import Event
 
 pytestmark = [
     pytest.mark.integration,

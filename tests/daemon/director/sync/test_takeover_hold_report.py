@@ -1,12 +1,8 @@
 """The report of packets that were held after a take-over."""
 
-from typing import TYPE_CHECKING
-
 from lvskeeper.daemon.director.sync.takeover_hold_report import Held, TakeoverHoldReport
 from lvskeeper.observe.events.state_sync import StateSyncHoldEnded
-
-if TYPE_CHECKING:
-    from lvskeeper.observe.events.event import Event
+lazy from lvskeeper.observe.events.event import Event
 
 
 class Stage:
