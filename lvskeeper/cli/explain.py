@@ -10,7 +10,7 @@ lazy from lvskeeper.config.reference.codes import Example, render
 EXAMPLES: Final = Path(__file__).parents[1] / "config" / "examples.json"
 
 
-def read_examples() -> dict[str, "Example"]:
+def read_examples() -> dict[str, Example]:
     """Return the examples by code."""
     examples: dict[str, Example] = json.loads(EXAMPLES.read_text())
     return examples

@@ -29,7 +29,7 @@ def add_leniency(parser: argparse.ArgumentParser) -> None:
     )  # fmt: skip
 
 
-def load_options(args: argparse.Namespace) -> "LoadOptions":
+def load_options(args: argparse.Namespace) -> LoadOptions:
     """Return the options that :func:`add_reading` has declared, and ``--allow-empty``."""
     return LoadOptions(
         allow_empty=args.allow_empty, config_id=args.config_id, off=tuple(args.off),

@@ -17,7 +17,7 @@ _READING: Final = ("config_id", "compat", "off", "allow_empty")
 """The options of a daemon that say how it reads its file."""
 
 
-def host_for(args: argparse.Namespace) -> "LocalHost":
+def host_for(args: argparse.Namespace) -> LocalHost:
     """Return the host against which to check ``args.file``, and set ``args.installation``.
 
     That is the installation that reads the file. If *args* name no file, they get the file of the
@@ -48,7 +48,7 @@ def host_for(args: argparse.Namespace) -> "LocalHost":
     return host
 
 
-def host_for_draft(args: argparse.Namespace) -> "tuple[LocalHost, DraftFiles]":
+def host_for_draft(args: argparse.Namespace) -> tuple[LocalHost, DraftFiles]:
     """Like :func:`host_for`, but ``args.file`` will replace ``args.target``."""
     draft, target = args.file, Path(args.target).absolute()
     if draft is None or not Path(draft).is_file():

@@ -60,11 +60,11 @@ class Finding:
     cause: Cause | None = None
     """The problem of a running daemon that says the same."""
 
-    def about(self, kind: ProblemKind, subject: str) -> "Finding":
+    def about(self, kind: ProblemKind, subject: str) -> Finding:
         """Return this finding as the daemon's problem of *kind* for *subject*."""
         return replace(self, cause=(kind, subject))
 
-    def verbatim(self) -> "Finding":
+    def verbatim(self) -> Finding:
         """Return this finding with an instruction that is printed as it stands."""
         return replace(self, is_verbatim=True)
 

@@ -48,7 +48,7 @@ class LoggedEvent:
 class Daemon:
     """Starts, reloads, kills and stops a daemon. As a context manager it ends the daemon."""
 
-    crashed: ClassVar[list["Daemon"]] = []
+    crashed: ClassVar[list[Daemon]] = []
     """The daemons of which a process has ended with an unhandled exception."""
 
     def __init__(self, namespace: Namespace, file: Path, run_dir: Path) -> None:

@@ -102,7 +102,7 @@ async def _stream(writer: asyncio.StreamWriter, count: int, pause: float) -> Non
     writer.write(b"0\r\n\r\n")
 
 
-async def _echo(name: str, stream: "DatagramServer") -> None:
+async def _echo(name: str, stream: DatagramServer) -> None:
     """Answer each datagram with the facts, followed by the datagram's own bytes."""
     local = stream.sockname
     while True:

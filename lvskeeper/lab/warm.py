@@ -55,7 +55,7 @@ _SERVER_SETTINGS: Final = _settings(os.environ)
 
 def start(
     namespace: str, argv: Sequence[str], env: Mapping[str, str], **streams: Any
-) -> "subprocess.Popen[str]":
+) -> subprocess.Popen[str]:
     """Start *argv* as ``ip netns exec`` does, by a fork if it is a module of this interpreter."""
     if (
         _server is None

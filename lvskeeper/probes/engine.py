@@ -65,7 +65,7 @@ class Flow(ABC):
     mask: int
     """What the socket must be ready for."""
 
-    def __init__(self, engine: "Engine", key: Hashable) -> None:
+    def __init__(self, engine: Engine, key: Hashable) -> None:
         self._engine = engine
         self.key: Any = key
         """The caller's identifier of the probe."""

@@ -55,7 +55,7 @@ class Pattern:
         if getattr(self, "_code", None):
             self._library.pcre2_code_free_8(self._code)
 
-    def search(self, text: bytes, first: int = 0, last: int | None = None) -> "Search":
+    def search(self, text: bytes, first: int = 0, last: int | None = None) -> Search:
         """Return a search of *text* for a match that starts between *first* and *last*."""
         return Search(self, text, first, len(text) if last is None else min(last, len(text)))
 

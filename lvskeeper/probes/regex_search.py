@@ -48,7 +48,7 @@ class Searcher:
             loop.call_soon_threadsafe(begin)
             return _verdict(regex, texts, lambda: wanted)
 
-        def done(future: "asyncio.Future[ProbeError | None]") -> None:
+        def done(future: asyncio.Future[ProbeError | None]) -> None:
             if wanted:
                 on_done(future.result())
 

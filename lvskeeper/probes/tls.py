@@ -159,7 +159,7 @@ class TlsSession:
 class TlsProtocol:
     """A :class:`.protocol.ProbeProtocol` that runs another one in a new or established session."""
 
-    def __init__(self, protocol: "ProbeProtocol", session: TlsSession, tls: Tls) -> None:
+    def __init__(self, protocol: ProbeProtocol, session: TlsSession, tls: Tls) -> None:
         self.phase = Phase.TLS
         self.doing = "making the TLS connection"
         self.done = False

@@ -81,7 +81,7 @@ def daemon(inside: Sequence[str], file: Path, folder: Path) -> dict[int, float]:
         stop(process)
 
 
-def stop(process: "subprocess.Popen[str] | subprocess.Popen[bytes]") -> None:
+def stop(process: subprocess.Popen[str] | subprocess.Popen[bytes]) -> None:
     """End a daemon with its children, which go with their parent."""
     if process.stderr is not None:
         process.stderr.close()

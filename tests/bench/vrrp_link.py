@@ -169,7 +169,7 @@ class Router:
             self._process = self._host.popen(argv, stdout=log, stderr=log)
 
     @property
-    def _running(self) -> "subprocess.Popen[str]":
+    def _running(self) -> subprocess.Popen[str]:
         assert self._process is not None
         return self._process
 

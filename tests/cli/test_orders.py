@@ -101,7 +101,7 @@ def is_decided(snapshot: Snapshot) -> bool:
 @pytest.fixture
 def command(
     daemon: Running, capsys: pytest.CaptureFixture[str]
-) -> Callable[..., "asyncio.Future[tuple[int, str, str]]"]:
+) -> Callable[..., asyncio.Future[tuple[int, str, str]]]:
     """Return what runs a command and returns status, output and errors."""
 
     async def call(*words: str) -> tuple[int, str, str]:

@@ -96,7 +96,7 @@ class Image:
         """Return a new container of it: they are left alone by what others do to theirs."""
         return self.buildah("from", "--pull-never", *LIMITS, "localhost/lvskeeper")
 
-    def run(self, site: "Site", *argv: str) -> list[str]:
+    def run(self, site: Site, *argv: str) -> list[str]:
         """Return how *argv* is run in a container, with the documented capabilities and folders."""
         return [
             "buildah", *self._store, "run", "--isolation", "chroot",
@@ -120,7 +120,7 @@ class Site:
         self.run_dir.mkdir()
         (self.folder / "lvskeeper.conf").write_text(PLAIN)
 
-    def start(self, argv: list[str]) -> "subprocess.Popen[str]":
+    def start(self, argv: list[str]) -> subprocess.Popen[str]:
         """Start *argv*, its standard error in the log, and wait until it is master."""
         with self.log.open("w") as log:
             process = self.namespace.popen(argv, stdout=log, stderr=log)

@@ -110,7 +110,7 @@ def _read_keywords(file: Path, config_id: str | None) -> dict[str, str]:
     return found
 
 
-def _read_umask(directives: "Iterable[Directive]") -> dict[str, str]:
+def _read_umask(directives: Iterable[Directive]) -> dict[str, str]:
     found = {}
     for block in directives:
         for line in block.children or ():

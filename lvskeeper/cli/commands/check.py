@@ -83,7 +83,7 @@ def _check(args: argparse.Namespace) -> int:
     host = host or (None if args.elsewhere else host_for(args))
     args.file = args.file or str(DEFAULT_FILE)
 
-    def read(node: str, here: bool) -> "Loaded":
+    def read(node: str, here: bool) -> Loaded:
         files = host.files if host is not None and here else LocalFiles(copies=args.elsewhere)
         files = draft.elsewhere() if draft and not here else files
         surroundings = local_surroundings(node, as_keepalived=args.as_keepalived)
@@ -119,7 +119,7 @@ def _check(args: argparse.Namespace) -> int:
     return ExitStatus.OK
 
 
-def _print_json(loaded: "Loaded", unit: str | None) -> None:
+def _print_json(loaded: Loaded, unit: str | None) -> None:
     document = {
         "ok": loaded.config is not None,
         "unit": unit,
@@ -134,7 +134,7 @@ def _print_json(loaded: "Loaded", unit: str | None) -> None:
     print(json.dumps(document, indent=2, ensure_ascii=False))
 
 
-def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
+def _print_text(path: str, loaded: Loaded, *, github: bool) -> None:
     render = render_github if github else render_text
     out = [render(diagnostic) for diagnostic in loaded.diagnostics]
     warnings = format_count(len(loaded.warnings), "warning")
@@ -160,7 +160,7 @@ def _print_text(path: str, loaded: "Loaded", *, github: bool) -> None:
     print("\n".join(out).encode(encoding, "backslashreplace").decode(encoding))
 
 
-def _counts(config: "Config") -> dict[str, int]:
+def _counts(config: Config) -> dict[str, int]:
     servers = [real.settings for server in config.served for real in server.real_servers]
     return {
         "virtual_servers": len(config.served),
@@ -171,7 +171,7 @@ def _counts(config: "Config") -> dict[str, int]:
     }
 
 
-def _notes(loaded: "Loaded", config: "Config") -> list[str]:
+def _notes(loaded: Loaded, config: Config) -> list[str]:
     """Return the capacity of the pools in use, and advice that is no warning."""
     advice = shared_port(config), interval_advice(config.served), redispatch_advice(config)
     notes = [*filter(None, (*advice, persistence_advice(config.served)))]

@@ -75,7 +75,7 @@ def _sweep(run_dir: Path, namespace: str) -> list[str]:
     return found.names
 
 
-def _mains(run_dir: Path) -> "Mains":
+def _mains(run_dir: Path) -> Mains:
     def director(sock: socket.socket) -> int:
         return director_main(sock, run_dir, Log("director", LogSettings()).emit)
 

@@ -111,7 +111,7 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.ATTENTION if Grade.WARNING in verdicts else ExitStatus.OK
 
 
-def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
+def _daemon(run_dir: Path, service: Service | None) -> Iterator[Finding]:
     """Yield what a running daemon and systemd report."""
     age, client = None, Client(run_dir)
     try:
@@ -128,8 +128,8 @@ def _daemon(run_dir: Path, service: "Service | None") -> "Iterator[Finding]":
 
 
 def _needs(
-    args: argparse.Namespace, host: "LocalHost", *, named: bool
-) -> "list[tuple[Needs, str | None]] | None":
+    args: argparse.Namespace, host: LocalHost, *, named: bool
+) -> list[tuple[Needs, str | None]] | None:
     """Return the needs of the file; ``None`` if it is refused, after printing the errors.
 
     If IPVS has a network namespace of its own, its needs come separately, with that namespace.
@@ -193,7 +193,7 @@ def _needs(
     return [(needs, None), *apart]
 
 
-def _of_file(loaded: "Loaded") -> "Iterator[Finding]":
+def _of_file(loaded: Loaded) -> Iterator[Finding]:
     """Yield what ``check`` has found, unless another finding has it."""
     diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
     of_machine = _with_code(diagnostics, Code.INTERFACE_KIND, Code.NO_SOURCE, Code.NO_GROUP)
@@ -208,7 +208,7 @@ def _of_file(loaded: "Loaded") -> "Iterator[Finding]":
     yield from (note("files", text) for text in loaded.other_warnings if text not in shown)
 
 
-def _with_code(diagnostics: list[tuple[str, str]], *codes: "Code") -> tuple[str, ...]:
+def _with_code(diagnostics: list[tuple[str, str]], *codes: Code) -> tuple[str, ...]:
     """Return the texts of the *diagnostics*, pairs of code and text, that have one of *codes*."""
     numbers = {code.number for code in codes}
     return tuple(text for number, text in diagnostics if number in numbers)

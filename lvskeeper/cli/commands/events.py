@@ -75,7 +75,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _read_last(
     client: Client, args: argparse.Namespace, count: int
-) -> "tuple[EventsView, list[Entry]]":
+) -> tuple[EventsView, list[Entry]]:
     """Return the last *count* matching events, and the answer with the newest one."""
     view = _read(client, last=count)
     found = _wanted(view.entries, args)
@@ -86,7 +86,7 @@ def _read_last(
     return view, found[max(0, len(found) - count) :]
 
 
-def _read_all(client: Client) -> "tuple[EventsView, list[Entry]]":
+def _read_all(client: Client) -> tuple[EventsView, list[Entry]]:
     view = _read(client, after=0)
     found: list[Entry] = []
     while view.entries:
@@ -95,7 +95,7 @@ def _read_all(client: Client) -> "tuple[EventsView, list[Entry]]":
     return view, found
 
 
-def _read_period(client: Client, args: argparse.Namespace) -> "tuple[EventsView, list[Entry]]":
+def _read_period(client: Client, args: argparse.Namespace) -> tuple[EventsView, list[Entry]]:
     """Return the matching events on the disk and in the daemon, and the daemon's last answer."""
     since, until = _period(args)
     kept = {(entry.time, entry.number): entry for entry in _stored(args)}
@@ -131,7 +131,7 @@ def _period(args: argparse.Namespace) -> tuple[float, float]:
     return since, until
 
 
-def _stored(args: argparse.Namespace) -> "list[Entry]":
+def _stored(args: argparse.Namespace) -> list[Entry]:
     folder = state_dir_of(args)
     try:
         return [*stored_events(folder)] if folder else []
@@ -144,7 +144,7 @@ def _note(text: str) -> None:
     print(f"lvskeeper events: {text}", file=sys.stderr)
 
 
-def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> None:
+def _follow(client: Client, view: EventsView, args: argparse.Namespace) -> None:
     pid, last, gone = view.pid, view.last, False
     while True:
         requested_at = time.monotonic()
@@ -169,11 +169,11 @@ def _follow(client: Client, view: "EventsView", args: argparse.Namespace) -> Non
             time.sleep(POLL_INTERVAL)  # the daemon did not wait: it has too many waiting clients
 
 
-def _read(client: Client, **fields: float) -> "EventsView":
+def _read(client: Client, **fields: float) -> EventsView:
     return client.get(f"/events?{urlencode(fields)}", EventsView)
 
 
-def _wanted(entries: "Iterable[Entry]", args: argparse.Namespace) -> "list[Entry]":
+def _wanted(entries: Iterable[Entry], args: argparse.Namespace) -> list[Entry]:
     levels = LEVELS[: LEVELS.index(args.level) + 1]
     return [
         entry for entry in entries
@@ -182,7 +182,7 @@ def _wanted(entries: "Iterable[Entry]", args: argparse.Namespace) -> "list[Entry
     ]  # fmt: skip
 
 
-def _is_about(entry: "Entry", name: str) -> bool:
+def _is_about(entry: Entry, name: str) -> bool:
     """Return whether a field contains the whole *name*: 192.0.2.1 does not match 192.0.2.10."""
     # A port may follow an IPv4 address, but after a colon and a digit an IPv6 address goes on.
     more = r"[\w-]|[.:]\w" if ":" in name else r"[\w-]|\.\w"
@@ -191,13 +191,13 @@ def _is_about(entry: "Entry", name: str) -> bool:
     return any(isinstance(value, str) and re.search(pattern, value) for value in values)
 
 
-def _print(entries: "list[Entry]", args: argparse.Namespace) -> None:
+def _print(entries: list[Entry], args: argparse.Namespace) -> None:
     for entry in entries:
         print(line_of(entry) if args.output == "text" else _json(entry))
     sys.stdout.flush()
 
 
-def line_of(entry: "Entry") -> str:
+def line_of(entry: Entry) -> str:
     """Return *entry* as a line of text."""
     stamp, part = _stamp(entry.time), entry.time % 1
     fields = json.loads(bytes(entry.fields))
@@ -209,7 +209,7 @@ def _stamp(when: float) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(when))
 
 
-def _json(entry: "Entry") -> str:
+def _json(entry: Entry) -> str:
     head = {"number": entry.number, "time": entry.time, "level": entry.level}
     head |= {"event": entry.event, "role": entry.role}
     return json.dumps(head | json.loads(bytes(entry.fields)), ensure_ascii=False)

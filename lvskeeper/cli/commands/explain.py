@@ -69,7 +69,7 @@ def run(args: argparse.Namespace) -> int:
     return _explain_codes(args.codes, args.output)
 
 
-def explain_problems(snapshot: "Snapshot", output: str) -> int:
+def explain_problems(snapshot: Snapshot, output: str) -> int:
     """Print all problems of *snapshot*."""
     problems = list_problems(snapshot)
     if output == "json":
@@ -111,7 +111,7 @@ def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
     )
 
 
-def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Iterable[Explanation]":
+def explanations(snapshot: Snapshot, kind: str, name: str, now: float) -> Iterable[Explanation]:
     """Yield the explanation of each thing of *kind*, a key of :data:`KINDS`, and *name*."""
     problems = None
     for subject, explanation in _explain_things(snapshot, kind, name, now):
@@ -122,8 +122,8 @@ def explanations(snapshot: "Snapshot", kind: str, name: str, now: float) -> "Ite
 
 
 def _explain_things(
-    snapshot: "Snapshot", kind: str, name: str, now: float
-) -> "Iterable[tuple[str, Explanation]]":
+    snapshot: Snapshot, kind: str, name: str, now: float
+) -> Iterable[tuple[str, Explanation]]:
     router, director = snapshot.router, snapshot.director
     if kind == "instance" and router is not None:
         for instance in router.instances:
@@ -150,15 +150,15 @@ def _explain_things(
     yield from ((server.name, explain_server(server, virtual, delay)) for server, virtual in found)
 
 
-def _wellness(virtual: "VirtualView") -> tuple[bool, bool]:
+def _wellness(virtual: VirtualView) -> tuple[bool, bool]:
     return virtual.state == "up" and not virtual.silent, all(
         server.up for server in virtual.servers
     )
 
 
 def _explain_sessions(
-    snapshot: "Snapshot", name: str, now: float
-) -> "Iterable[tuple[str, Explanation]]":
+    snapshot: Snapshot, name: str, now: float
+) -> Iterable[tuple[str, Explanation]]:
     bfd = snapshot.bfd
     if bfd:
         for session in bfd.sessions:

@@ -68,7 +68,7 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.TIMED_OUT if snapshot.problems else ExitStatus.OK
 
 
-def _traffic(run_dir: Path) -> "IpvsTraffic | None":
+def _traffic(run_dir: Path) -> IpvsTraffic | None:
     """Return the traffic in the network namespace of the daemon's IPVS, None if it is unknown."""
     with suppress(OperatorError):  # only root can enter another namespace
         namespaces = read_namespaces(run_dir)

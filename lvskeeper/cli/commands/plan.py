@@ -128,8 +128,8 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _load(
-    file: str, args: argparse.Namespace, host: "LocalHost | None", refusals: list[str]
-) -> "Specs | None":
+    file: str, args: argparse.Namespace, host: LocalHost | None, refusals: list[str]
+) -> Specs | None:
     """Return the roles' specs for *file*; if it is refused, print its errors and return ``None``.
 
     With *host*, also check the file against this machine. Errors from that check fail a reload but
@@ -181,7 +181,7 @@ def _count_running(run_dir: Path) -> int:
     return 0
 
 
-def _compare(before: "Specs", after: "Specs") -> "list[Change]":
+def _compare(before: Specs, after: Specs) -> list[Change]:
     changes = compare_director(before[0], after[0]) + compare_router(before[1], after[1])
     changes += compare_bfd(before[3], after[3])
     old, new = before[2], after[2]
@@ -192,8 +192,8 @@ def _compare(before: "Specs", after: "Specs") -> "list[Change]":
 
 
 def _of_kernel(
-    specs: "Specs", run_dir: Path, state_dir: Path | None
-) -> "tuple[list[Change], list[str]]":
+    specs: Specs, run_dir: Path, state_dir: Path | None
+) -> tuple[list[Change], list[str]]:
     """Return the changes to this kernel, and notes about them."""
     spec, router, namespaces, _ = specs
     if namespaces.daemon:
@@ -221,7 +221,7 @@ def _of_kernel(
     return changes, remarks
 
 
-def _print_text(changes: "Sequence[Change]", *, of_kernel: bool) -> None:
+def _print_text(changes: Sequence[Change], *, of_kernel: bool) -> None:
     for change in changes:
         print(f"waiting: {change.what}" if change.waiting else f"{change.what}  [{change.impact}]")
     done = [change for change in changes if not change.waiting]

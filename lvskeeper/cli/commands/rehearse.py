@@ -90,11 +90,11 @@ def run(args: argparse.Namespace) -> int:
 
 def read_nodes(
     paths: Sequence[str], ids: Sequence[str], *, compat: bool, first: str | None = None
-) -> "list[NodeFile]":
+) -> list[NodeFile]:
     """Return what the nodes read from *paths* on any machine; see ``load_nodes``."""
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
 
-    def read(path: str, node: str) -> "Loaded":
+    def read(path: str, node: str) -> Loaded:
         return load(
             path,
             LocalFiles(copies=True),
@@ -106,7 +106,7 @@ def read_nodes(
     return load_nodes(paths, ids, read, first)
 
 
-def _rehearse(files: "list[NodeFile]", args: argparse.Namespace) -> int:
+def _rehearse(files: list[NodeFile], args: argparse.Namespace) -> int:
     errors = {str(error): error for file in files for error in file.loaded.errors}
     if errors:
         notes = [HINT] if any(file.loaded.relaxable for file in files) else []
@@ -131,7 +131,7 @@ def _unplayed(
     status: ExitStatus,
     reason: str,
     notes: Sequence[str] = (),
-    errors: "Sequence[Diagnostic]" = (),
+    errors: Sequence[Diagnostic] = (),
 ) -> int:
     if args.format == "json":
         found = {
@@ -146,7 +146,7 @@ def _unplayed(
     return status
 
 
-def _print(rehearsal: "Rehearsal", args: argparse.Namespace) -> None:
+def _print(rehearsal: Rehearsal, args: argparse.Namespace) -> None:
     if args.format == "json":
         print_json({"ok": True, "errors": 0} | report.document(rehearsal))
         return

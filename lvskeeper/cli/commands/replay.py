@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
 class _Replayed:
     """A segment of the recording, and its second run."""
 
-    def __init__(self, segment: "Segment") -> None:
+    def __init__(self, segment: Segment) -> None:
         self.start: Final = segment.start.at
         self.recorded: Final = len(segment.changes)
         self.steps: Final = replay(segment)
@@ -62,7 +62,7 @@ class _Replayed:
             checkpoint.spec.key: checkpoint.spec.name for checkpoint in segment.start.instances
         }
 
-    def transitions(self, step: "Step") -> "Iterator[dict[str, str]]":
+    def transitions(self, step: Step) -> Iterator[dict[str, str]]:
         """Yield the transitions of *step*."""
         for change in step.changes:
             yield {
@@ -73,9 +73,7 @@ class _Replayed:
             }
 
 
-def _print_json(
-    flight: "Flight", segments: "Iterable[_Replayed]", args: argparse.Namespace
-) -> None:
+def _print_json(flight: Flight, segments: Iterable[_Replayed], args: argparse.Namespace) -> None:
     document: dict[str, object] = {
         "time": flight.time,
         "version": flight.version,
@@ -121,9 +119,7 @@ def _print_json(
     print_json(document)
 
 
-def _print_text(
-    flight: "Flight", segments: "Iterable[_Replayed]", args: argparse.Namespace
-) -> None:
+def _print_text(flight: Flight, segments: Iterable[_Replayed], args: argparse.Namespace) -> None:
     print(f"recorded {_stamp(flight.time)} by lvskeeper {flight.version}: {flight.reason}")
     for problem in flight.problems:
         print(f"missing: {problem}")
@@ -147,7 +143,7 @@ def _print_text(
             print(f"  the replay made the same {segment.recorded} transitions")
 
 
-def _input(step: "Step") -> str:
+def _input(step: Step) -> str:
     recorded = step.input
     if recorded.advert is not None:
         return (
@@ -160,14 +156,14 @@ def _input(step: "Step") -> str:
     return f"{recorded.key or 'all'}: {what}{f' ({recorded.fault})' if recorded.fault else ''}"
 
 
-def _print_events(flight: "Flight") -> None:
+def _print_events(flight: Flight) -> None:
     for entry in flight.events:
         fields = json.loads(bytes(entry.fields))
         text = " ".join(f"{name}={value}" for name, value in fields.items())
         print(f"{_stamp(entry.time)} {entry.level} {entry.role} {entry.event} {text}")
 
 
-def _probes(flight: "Flight") -> "list[ProbeRecord]":
+def _probes(flight: Flight) -> list[ProbeRecord]:
     """Return the recorded probes in their order, each once."""
     director = flight.director
     if director is None:
@@ -176,7 +172,7 @@ def _probes(flight: "Flight") -> "list[ProbeRecord]":
     return sorted(latest.values(), key=lambda probe: probe.at)
 
 
-def _print_probes(flight: "Flight") -> None:
+def _print_probes(flight: Flight) -> None:
     for probe in _probes(flight):
         end = probe.detail or "ok"
         print(

@@ -43,7 +43,7 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.OK
 
 
-def restart(installation: "Installation", program: str) -> None:
+def restart(installation: Installation, program: str) -> None:
     """Restart the unit with *program* if this version accepts the file; raise ``OperatorError``."""
     test = ["run", *installation.options, "--config-test"]
     if lvskeeper(test, as_keepalived=installation.as_keepalived) != ExitStatus.OK:
@@ -63,7 +63,7 @@ def restart(installation: "Installation", program: str) -> None:
 
 
 @contextlib.contextmanager
-def keeping_services(installation: "Installation") -> Iterator[None]:
+def keeping_services(installation: Installation) -> Iterator[None]:
     """Make a daemon that stops within the ``with`` block leave its services in the kernel."""
     run_dir = dir_in_use(installation.run_dir)
     try:

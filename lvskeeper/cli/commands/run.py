@@ -179,7 +179,7 @@ def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | Non
 
 
 def _play(
-    role: str, settings: "LogSettings", pid_file: Path | None, work: "Callable[[Log], int]"
+    role: str, settings: LogSettings, pid_file: Path | None, work: Callable[[Log], int]
 ) -> int:
     """Run *role* in this process, with its log and its pid file."""
     log = Log(role, settings)
@@ -197,13 +197,13 @@ def dry_run_dir(run_dir: Path) -> Path:
     return run_dir.with_name(f"{run_dir.name}-dry-run")
 
 
-def _only(args: argparse.Namespace, director: "RoleName", router: "RoleName") -> "RoleName | None":
+def _only(args: argparse.Namespace, director: RoleName, router: RoleName) -> RoleName | None:
     if args.vrrp:
         return router
     return director if args.check or args.dry_run else None
 
 
-def _log_settings(args: argparse.Namespace, writer: int) -> "LogSettings":
+def _log_settings(args: argparse.Namespace, writer: int) -> LogSettings:
     compat = {
         None: Compat.OFF, "keepalived": Compat.BESIDE, "keepalived-only": Compat.INSTEAD,
     }[args.log_compat]  # fmt: skip

@@ -129,7 +129,7 @@ def _is_ready(client: Client, args: argparse.Namespace) -> bool:
     return not found
 
 
-def _answer(snapshot: "Snapshot", instance: str | None, virtual: str | None) -> int:
+def _answer(snapshot: Snapshot, instance: str | None, virtual: str | None) -> int:
     yes = True
     for name, fetch, role, view in (
         (instance, is_master, "router", snapshot.router),
@@ -147,7 +147,7 @@ def _answer(snapshot: "Snapshot", instance: str | None, virtual: str | None) -> 
     return ExitStatus.OK if yes else ExitStatus.ATTENTION
 
 
-def _names(snapshot: "Snapshot", kind: str) -> "Iterable[str]":
+def _names(snapshot: Snapshot, kind: str) -> Iterable[str]:
     """Return the names of *kind*, each once; virtual servers without their protocol."""
     if kind == "instance":
         return [instance.name for instance in snapshot.router.instances] if snapshot.router else []
@@ -177,13 +177,13 @@ def _show_cluster(client: Client, args: argparse.Namespace) -> int:
     return ExitStatus.TIMED_OUT if silent else ExitStatus.OK
 
 
-def _cluster_text(view: "ClusterView", args: argparse.Namespace) -> str:
+def _cluster_text(view: ClusterView, args: argparse.Namespace) -> str:
     if args.output == "json":
         return msgspec.json.format(msgspec.json.encode(view), indent=2).decode() + "\n"
     return render_cluster(view, wide=args.output == "wide")
 
 
-def _text(client: Client, snapshot: "Snapshot", args: argparse.Namespace) -> str:
+def _text(client: Client, snapshot: Snapshot, args: argparse.Namespace) -> str:
     now = time.monotonic()
     wide = args.output == "wide"
     if args.output == "json":
@@ -197,7 +197,7 @@ def _text(client: Client, snapshot: "Snapshot", args: argparse.Namespace) -> str
     )
 
 
-def _part(client: Client, snapshot: "Snapshot", part: str | None) -> object:
+def _part(client: Client, snapshot: Snapshot, part: str | None) -> object:
     match part:
         case None:
             return asdict(snapshot) | {"changed_files": unloaded_files(client)}

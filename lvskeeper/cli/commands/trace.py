@@ -100,7 +100,7 @@ def run(args: argparse.Namespace) -> int:
     )
 
 
-def _no_packet(client: str, seconds: float, services: "frozenset[Endpoint]") -> OperatorError:
+def _no_packet(client: str, seconds: float, services: frozenset[Endpoint]) -> OperatorError:
     """Return the error for a client that did not reach this machine."""
     hint = (
         "It does not reach this machine: look at its address (NAT?), at the name that it resolves, "
@@ -120,7 +120,7 @@ def _no_packet(client: str, seconds: float, services: "frozenset[Endpoint]") -> 
     )
 
 
-def _address(args: argparse.Namespace, services: "frozenset[Endpoint]") -> Address:
+def _address(args: argparse.Namespace, services: frozenset[Endpoint]) -> Address:
     """Return the address of the client."""
     if args.client:
         try:
@@ -131,9 +131,7 @@ def _address(args: argparse.Namespace, services: "frozenset[Endpoint]") -> Addre
 
 
 @contextlib.contextmanager
-def _synthetic(
-    client: Address, services: "frozenset[Endpoint]", interface: str
-) -> "Iterator[None]":
+def _synthetic(client: Address, services: frozenset[Endpoint], interface: str) -> Iterator[None]:
     """Connect as *client* while the block runs."""
     service = next((service for service in sorted(services) if service.port), None)
     if service is None or len(service.address) != len(client):
@@ -151,7 +149,7 @@ def _synthetic(
             thread.join()
 
 
-def _snapshot(args: argparse.Namespace) -> "Snapshot | None":
+def _snapshot(args: argparse.Namespace) -> Snapshot | None:
     """Return the daemon's state; ``None`` if no daemon runs and the command does not need one."""
     try:
         return Client(args.run_dir).snapshot()
@@ -161,7 +159,7 @@ def _snapshot(args: argparse.Namespace) -> "Snapshot | None":
         return None
 
 
-def _services(name: str, snapshot: "Snapshot | None") -> "frozenset[Endpoint]":
+def _services(name: str, snapshot: Snapshot | None) -> frozenset[Endpoint]:
     """Return what clients of the virtual server *name* connect to; empty for all."""
     if not name:
         return frozenset()
@@ -192,7 +190,7 @@ def _endpoint(text: str) -> tuple[Address, int] | None:
     return None
 
 
-def _enter_namespace(snapshot: "Snapshot | None") -> None:
+def _enter_namespace(snapshot: Snapshot | None) -> None:
     """Enter the network namespace of the IPVS process, which may have one of its own."""
     if snapshot:
         for role in snapshot.daemon.roles:
@@ -201,7 +199,7 @@ def _enter_namespace(snapshot: "Snapshot | None") -> None:
                     join_process(role.pid)
 
 
-def _text(explanation: "Explanation") -> str:
+def _text(explanation: Explanation) -> str:
     return (
         f"{explanation.text}\n  -> {explanation.command}"
         if explanation.command
@@ -209,7 +207,7 @@ def _text(explanation: "Explanation") -> str:
     )
 
 
-def _fields(explanation: "Explanation") -> dict[str, object]:
+def _fields(explanation: Explanation) -> dict[str, object]:
     return {
         "protocol": explanation.protocol,
         "client": str(explanation.client),

@@ -62,7 +62,7 @@ class Command:
     description: str
     epilog: str
     arguments: tuple[Argument, ...]
-    commands: "tuple[Command, ...]"
+    commands: tuple[Command, ...]
 
     @property
     def options(self) -> tuple[Argument, ...]:
@@ -74,7 +74,7 @@ class Command:
         """The arguments without flags."""
         return tuple(argument for argument in self.arguments if not argument.flags)
 
-    def walk(self) -> Iterator["Command"]:
+    def walk(self) -> Iterator[Command]:
         """Yield this command and all its subcommands."""
         yield self
         for command in self.commands:

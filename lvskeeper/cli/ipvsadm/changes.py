@@ -65,7 +65,7 @@ class Changes:
         self._warn(requests, refused)
         return bool(refused)
 
-    def stock_fullnat(self, *, needed: bool = False) -> "StockFullnat | None":
+    def stock_fullnat(self, *, needed: bool = False) -> StockFullnat | None:
         """Return the FULLNAT rules of a stock kernel; None if there are none, unless *needed*."""
         if self._stock is None and (needed or self._kernel.translates()):
             self._stock = StockFullnat()

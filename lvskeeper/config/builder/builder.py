@@ -175,7 +175,7 @@ class Builder(BlockReader):
         if self.errors > before:
             self.origin.invalid.add(directive)
 
-    def vrrp(self) -> "VrrpBuilder":
+    def vrrp(self) -> VrrpBuilder:
         """Return the builder of the blocks of VRRP; it is imported only if needed."""
         return VrrpBuilder(self, self.files)
 

@@ -24,7 +24,7 @@ _DEPENDENT: Final = {"ca": "verify", "key": "certificate", "reconnect_interval":
 """Keywords of HTTP checks that only work together with another."""
 
 
-def read_check(builder: "BlockReader", directive: Directive, kind: str) -> dict[str, object] | None:
+def read_check(builder: BlockReader, directive: Directive, kind: str) -> dict[str, object] | None:
     """Read the block of a check; errors are reported to *builder*.
 
     Returns None if a required keyword is missing.
@@ -52,7 +52,7 @@ def read_check(builder: "BlockReader", directive: Directive, kind: str) -> dict[
 
 
 def _http(
-    builder: "BlockReader",
+    builder: BlockReader,
     directive: Directive,
     values: dict[str, object],
     blocks: list[Directive],
@@ -77,7 +77,7 @@ def _http(
 
 
 def _host(
-    builder: "BlockReader", directive: Directive, check: dict[str, object]
+    builder: BlockReader, directive: Directive, check: dict[str, object]
 ) -> dict[str, object]:
     """Read a ``host``; as in keepalived, move its settings for the whole check into *check*."""
     values: dict[str, object] = {}
@@ -88,7 +88,7 @@ def _host(
     return values
 
 
-def _missing(builder: "BlockReader", directive: Directive, message: str, what: str) -> None:
+def _missing(builder: BlockReader, directive: Directive, message: str, what: str) -> None:
     builder.error(Code.REQUIRED, directive, 0, message, f"Add `{what}`.")
 
 
@@ -98,7 +98,7 @@ def _place(directive: Directive, name: str) -> Directive:
     return next(given, directive)
 
 
-def _url(builder: "BlockReader", directive: Directive) -> dict[str, object] | None:
+def _url(builder: BlockReader, directive: Directive) -> dict[str, object] | None:
     values: dict[str, object] = {}
     before = builder.errors
     builder.block("url", directive.children or (), values)
@@ -114,7 +114,7 @@ def _url(builder: "BlockReader", directive: Directive) -> dict[str, object] | No
     return values
 
 
-def _regex(builder: "BlockReader", directive: Directive, values: dict[str, object]) -> None:
+def _regex(builder: BlockReader, directive: Directive, values: dict[str, object]) -> None:
     pattern, options = values.get("regex"), values.get("regex_options", ())
     if pattern is None:
         for name in values:
@@ -140,7 +140,7 @@ def _regex(builder: "BlockReader", directive: Directive, values: dict[str, objec
         )
 
 
-def _half_open(builder: "BlockReader", directive: Directive, values: dict[str, object]) -> None:
+def _half_open(builder: BlockReader, directive: Directive, values: dict[str, object]) -> None:
     for name in ("send", "expect", "regex", "proxy_protocol"):
         if values.get("half_open") and values.get(name):
             message = f"{name} needs a connection, but half_open does not complete one"
@@ -149,7 +149,7 @@ def _half_open(builder: "BlockReader", directive: Directive, values: dict[str, o
 
 
 def _dependent_keywords(
-    builder: "BlockReader", directive: Directive, values: dict[str, object]
+    builder: BlockReader, directive: Directive, values: dict[str, object]
 ) -> None:
     if values.get("keep_connection") and values.get("http_protocol", "1.1") != "1.1":
         message = "http_protocol has no effect: keep_connection uses HTTP/1.1"
@@ -160,7 +160,7 @@ def _dependent_keywords(
             builder.warn(Code.NO_EFFECT, _place(directive, name), 0, message, f"Add {needed}.")
 
 
-def _udp(builder: "BlockReader", directive: Directive, values: dict[str, object]) -> None:
+def _udp(builder: BlockReader, directive: Directive, values: dict[str, object]) -> None:
     least, limit = values.get("min_reply_length", 0), values.get("max_reply_length")
     for name in ("min_reply_length", "max_reply_length"):
         if name in values and "require_reply" not in values:

@@ -43,7 +43,7 @@ _TRACKED: Final = (
 class VrrpBuilder:
     """Builds these blocks; the parent builder reads their keywords."""
 
-    def __init__(self, builder: "BlockReader", files: "Files") -> None:
+    def __init__(self, builder: BlockReader, files: Files) -> None:
         self.builder = builder
         self.files = files
         self.origin = VrrpOrigin(builder.origin.globals)

@@ -78,7 +78,7 @@ class Expansion(Struct, frozen=True):
     """A line after its definitions were replaced."""
 
     text: str
-    names: "tuple[tuple[str, Span | None], ...]"
+    names: tuple[tuple[str, Span | None], ...]
     """Each ``$NAME`` with the place of its definition; None for built-in ones."""
 
 
@@ -90,7 +90,7 @@ class Source(Struct, frozen=True, eq=False):
     text: str
     order: int = 0
     """Position in the order of reading, to sort diagnostics."""
-    included_from: "Span | None" = None
+    included_from: Span | None = None
     expansion: Expansion | None = None
     """The line in question after its definitions were replaced."""
     lines: list[str] = []
@@ -99,7 +99,7 @@ class Source(Struct, frozen=True, eq=False):
         if not self.lines:
             force_setattr(self, "lines", self.text.split("\n"))
 
-    def through(self, expansion: Expansion) -> "Source":
+    def through(self, expansion: Expansion) -> Source:
         """Return this file with *expansion* for one of its lines."""
         return Source(self.path, self.text, self.order, self.included_from, expansion, self.lines)
 

@@ -59,7 +59,7 @@ class Host(Protocol):
         """Return the speed of an interface in Mbit/s; 0 if unknown."""
         ...
 
-    def networks(self, interface: str) -> "Collection[IPv4Network]":
+    def networks(self, interface: str) -> Collection[IPv4Network]:
         """Return the IPv4 networks that an interface is connected to."""
         ...
 

@@ -41,6 +41,6 @@ class ScriptDefaults(Model, frozen=True):
     group: str = ""
     rules: KeepalivedRules | None = None
 
-    def with_user(self, own: Command | ScriptUser | None) -> "ScriptDefaults":
+    def with_user(self, own: Command | ScriptUser | None) -> ScriptDefaults:
         """Return these settings with the user of *own*, if it has one."""
         return ScriptDefaults(own.user, own.group, self.rules) if own and own.user else self

@@ -45,7 +45,7 @@ class Remarks(Struct):
     """Comments at the end of a block; 0 means the end of the file."""
     left_out: set[int] = set()
     """Identities of ignored directives, which become comments."""
-    made: "list[Directive]" = []
+    made: list[Directive] = []
     """Directives that only these comments refer to, kept so that their identities stay unique."""
 
 
@@ -78,7 +78,7 @@ def _of_yaml(source: Source) -> Iterator[Comment]:
                 break
 
 
-def remarks_of(directives: "Sequence[Directive]") -> Remarks:
+def remarks_of(directives: Sequence[Directive]) -> Remarks:
     """Return the comments of all files of *directives*, assigned to their directives."""
     places: dict[int, _Places] = {}
     _gather(directives, places)
@@ -88,7 +88,7 @@ def remarks_of(directives: "Sequence[Directive]") -> Remarks:
     return found
 
 
-def _gather(directives: "Iterable[Directive]", places: "dict[int, _Places]") -> None:
+def _gather(directives: Iterable[Directive], places: dict[int, _Places]) -> None:
     for directive in directives:
         if directive.source.order not in places:
             places[directive.source.order] = _Places(directive.source)
@@ -110,7 +110,7 @@ class _Places:
         self.lines: list[int] = []
         self.ends: list[int] = []
 
-    def add(self, directive: "Directive") -> None:
+    def add(self, directive: Directive) -> None:
         lines = {mark[0] for mark in directive.marks} if directive.marks else {directive.line}
         self.first.setdefault(min(lines), directive)
         self.last.update(dict.fromkeys(lines, directive))
@@ -150,7 +150,7 @@ class _Places:
             found.foot.setdefault(0, []).append(comment.text)
 
 
-def lines_of(directive: "Directive", remarks: Remarks, pad: str = "") -> "Iterator[str]":
+def lines_of(directive: Directive, remarks: Remarks, pad: str = "") -> Iterator[str]:
     """Yield a directive, with its comments, as the lines of a comment."""
     beside = remarks.beside.get(id(directive))
     tail = "" if beside is None else f" #{beside}"

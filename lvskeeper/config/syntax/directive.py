@@ -21,18 +21,18 @@ class Directive(Struct, eq=False):
     line: int
     start: int = 0
     """Column at which the directive starts, because a line can have several."""
-    inner: "list[Directive] | None" = None
+    inner: list[Directive] | None = None
     """Its block. Read it through :attr:`children`, which parses a skipped block on demand."""
     marks: list[tuple[int, int, int]] | None = None
     """Line, column and length of each word. Only set where they cannot be computed from the line:
     for YAML, replaced definitions and some commands."""
     closed: int = 0
     """Line of the closing brace."""
-    like: "Directive | None" = None
+    like: Directive | None = None
     """An earlier block with identical lines; set only until this block is parsed."""
 
     @property
-    def children(self) -> "list[Directive] | None":
+    def children(self) -> list[Directive] | None:
         """The directives in its block; ``None`` if it has no block."""
         if self.like is not None:
             self.like = None

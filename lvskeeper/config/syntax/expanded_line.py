@@ -28,7 +28,7 @@ class Line(Struct, frozen=True):
 
     text: str
     spots: tuple[Spot, ...]
-    used: "tuple[tuple[Definition, int], ...]" = ()
+    used: tuple[tuple[Definition, int], ...] = ()
     """The definitions in its text, with the number of their line."""
     sequenced: bool = False
     """Whether a sequence produced it."""
@@ -46,23 +46,23 @@ class Line(Struct, frozen=True):
     def _spot(self, at: int) -> Spot:
         return self.spots[self._index(at)]
 
-    def cut(self, start: int) -> "Line":
+    def cut(self, start: int) -> Line:
         """Return the part from *start*."""
         spots = self._moved(start, len(self.text), 0) or [(0, *self.place(start, start))]
         return replace(self, text=self.text[start:], spots=tuple(spots))
 
-    def upto(self, end: int) -> "Line":
+    def upto(self, end: int) -> Line:
         """Return the part before *end*."""
         spots = tuple(spot for spot in self.spots if spot[0] < end)
         return replace(self, text=self.text[:end], spots=spots)
 
-    def stripped(self) -> "Line":
+    def stripped(self) -> Line:
         """Return the line without spaces at its ends."""
         lead = len(self.text) - len(self.text.lstrip())
         line = self.cut(lead) if lead else self
         return replace(line, text=line.text.rstrip())
 
-    def replaced(self, pieces: "Sequence[tuple[int, int, Definition]]") -> "Line":
+    def replaced(self, pieces: Sequence[tuple[int, int, Definition]]) -> Line:
         """Return the line with each piece replaced by the first line of its definition.
 
         *pieces* have start, end and definition, from left to right.
@@ -96,14 +96,14 @@ class Line(Struct, frozen=True):
             found.append((spot[0] - start + to, *spot[1:]))
         return found
 
-    def stand_in(self, start: int, end: int, definition: "Definition", index: int) -> "Line":
+    def stand_in(self, start: int, end: int, definition: Definition, index: int) -> Line:
         """Return line *index* of the definition that ``text[start:end]`` refers to."""
         column, length = self.place(start, end)
         used = tuple(dict.fromkeys((*self.used, (definition, index))))
         spots = ((0, column, length),)
         return replace(self, text=definition.lines[index], spots=spots, used=used)
 
-    def in_sequence(self) -> "Line":
+    def in_sequence(self) -> Line:
         """Return the line, marked as a line of a sequence."""
         return replace(self, sequenced=True)
 

@@ -278,7 +278,7 @@ class _TextReader:
         message = "the quoted text does not end on this line"
         self._error(Code.QUOTE, self._span(number, token), message, blocks_switch=blocks_switch)
 
-    def _add_command(self, line: str, keyword: Token, rest: "Iterator[Token]", number: int) -> int:
+    def _add_command(self, line: str, keyword: Token, rest: Iterator[Token], number: int) -> int:
         """Add the directive of a command in *line*; return the column of its end."""
         ordinary = [*takewhile(lambda token: token.kind in {Kind.WORD, Kind.UNCLOSED}, rest)]
         as_keepalived = self.parser.surroundings.as_keepalived

@@ -23,7 +23,7 @@ class BadValueError(ValueError):
         self.fatal = False
         """Whether keepalived exits because of it."""
 
-    def keep(self, value: object, word: str = "", *, harmless: bool = False) -> "BadValueError":
+    def keep(self, value: object, word: str = "", *, harmless: bool = False) -> BadValueError:
         """Set the value that keepalived would use; return the error itself.
 
         *word* is the correct word with the same meaning.

@@ -91,7 +91,7 @@ class Denials(Struct, frozen=True):
             return order
         return replace(order, given=known.given + 0.001)
 
-    def merged(self, orders: Iterable[Denial], now: float) -> "Denials":
+    def merged(self, orders: Iterable[Denial], now: float) -> Denials:
         """Return these orders merged with *orders*: the later order wins, invalid ones drop out."""
         found = dict(self.orders)
         for denial in orders:

@@ -92,7 +92,7 @@ class Table:
         here = f"inet {numbered(TABLE)}"
         return f"add table {here}\nflush table {here}\n{self._changes(present, {}, {})}"
 
-    def transaction_to(self, new: "Table") -> str:
+    def transaction_to(self, new: Table) -> str:
         """Return the text that turns this table into *new*; what is equal stays."""
         return Table._changes(new, self.names, self._chains, self._maps)
 

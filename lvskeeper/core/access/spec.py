@@ -63,7 +63,7 @@ class Networks(Struct, frozen=True):
                     return first, part.length
         return None
 
-    def with_fewer_lengths(self) -> "Networks":
+    def with_fewer_lengths(self) -> Networks:
         """Return the same addresses with fewer prefix lengths, if there are many.
 
         Each length costs a lookup, so networks of a rare length are split into longer prefixes.

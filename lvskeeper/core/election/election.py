@@ -125,7 +125,7 @@ class Election:
         self.mute.intersection_update(self._seats)
         self._changed = set(self._seats)
 
-    def follow_links(self, watch: "links.LinkWatch | None") -> None:
+    def follow_links(self, watch: links.LinkWatch | None) -> None:
         """Use the evidence of *watch* from now on."""
         self._peers.watch = watch
         self._changed = set(self._seats)
@@ -245,7 +245,7 @@ class Election:
         self._tick = inf
         return [*self.review(now), *self._poll(self._active, now)]
 
-    def on_beat(self, now: float) -> "list[out.Effect | links.Effect]":
+    def on_beat(self, now: float) -> list[out.Effect | links.Effect]:
         """Test the links, and send the heartbeats."""
         if (watch := self._peers.watch) is None:
             return []
@@ -263,7 +263,7 @@ class Election:
 
     def on_sent(
         self, adverts: Collection[tuple[InstanceKey, int, Address]], now: float
-    ) -> "list[links.Effect]":
+    ) -> list[links.Effect]:
         """Return the heartbeats with copies of *adverts*: their instance, priority and source."""
         if (watch := self._peers.watch) is None:
             return []
@@ -274,7 +274,7 @@ class Election:
         instances = self._router.instances
         return {key for key in keys if key in instances and instances[key].state is State.MASTER}
 
-    def on_last_beat(self, now: float) -> "list[links.Effect]":
+    def on_last_beat(self, now: float) -> list[links.Effect]:
         """Return the heartbeats of a director whose instances have stopped."""
         if (watch := self._peers.watch) is None:
             return []
@@ -439,7 +439,7 @@ class Election:
         has_copies = evidence is not None and evidence.copies(mute=True)
         return key not in self.mute or has_copies or self._seats[key].stays
 
-    def _evidence(self, key: InstanceKey) -> "Evidence | None":
+    def _evidence(self, key: InstanceKey) -> Evidence | None:
         """Return what ``watch_links`` knows of the links of *key*."""
         if (watch := self._peers.watch) is None:
             return None

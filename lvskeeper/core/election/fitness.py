@@ -60,7 +60,7 @@ class Health(NamedTuple):
     """The tracked objects that lower its priority."""
 
     @classmethod
-    def of(cls, members: Sequence[Instance], ignored: FaultKind | None = None) -> "Health":
+    def of(cls, members: Sequence[Instance], ignored: FaultKind | None = None) -> Health:
         """Return the health of the unit with *members*, apart from an *ignored* impairment."""
         faults = (fault for member in members for fault in member.impairments)
         impaired = _has_own(fault for fault in faults if fault.kind is not ignored)

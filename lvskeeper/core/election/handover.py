@@ -40,7 +40,7 @@ class _Form(NamedTuple):
     loss: int
     priority: int
 
-    def is_worse_than(self, other: "_Form") -> bool:
+    def is_worse_than(self, other: _Form) -> bool:
         if self.loss != other.loss:
             return self.loss > other.loss
         return self.priority < other.priority

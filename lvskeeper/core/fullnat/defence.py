@@ -92,7 +92,7 @@ class Defences(Struct, frozen=True):
             harmed |= {key for key in every if key.fwmark}
         return cls(chosen, closed_addresses, without_udp, frozenset(fragments), frozenset(harmed))
 
-    def common(self, other: Self) -> "Defences":
+    def common(self, other: Self) -> Defences:
         """Return the defences that both have, with the exceptions of both."""
         both = Defences(
             self.strays & other.strays,

@@ -46,7 +46,7 @@ class OwnClients(Struct, frozen=True):
     vips: frozenset[Address] = frozenset()
     servers: frozenset[Address] = frozenset()
 
-    def __or__(self, other: "OwnClients") -> "OwnClients":
+    def __or__(self, other: OwnClients) -> OwnClients:
         return OwnClients(self.vips | other.vips, self.servers | other.servers)
 
     def containers(self) -> tuple[Container, ...]:

@@ -38,7 +38,7 @@ class Pool(Struct, frozen=True):
         force_setattr(self, "v6", tuple(sorted(set(self.v6))))
 
     @classmethod
-    def of(cls, name: str, addresses: Iterable[Address]) -> "Pool":
+    def of(cls, name: str, addresses: Iterable[Address]) -> Pool:
         """Return the pool of *addresses*, separated by family."""
         every = tuple(addresses)
         return cls(

@@ -194,7 +194,7 @@ class Cookies(Struct, frozen=True):
         sending = cookie_rules.sending_chains(modern=self.strip) if sends else ()
         return (_KEEP, *answering, *cookie_rules.lasting_chains(modern=self.strip), *sending)
 
-    def changes_rates(self, new: "Cookies") -> bool:
+    def changes_rates(self, new: Cookies) -> bool:
         """Return whether a service has another rate in *new*; a set element keeps its old rate."""
         return any(
             proxy.above != new.proxied.get(key, proxy).above

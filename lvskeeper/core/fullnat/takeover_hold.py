@@ -70,7 +70,7 @@ class Hold(Struct, frozen=True):
         """Whether there is anything to hold."""
         return bool(self.vips or self.lips or self.servers)
 
-    def beside(self, cookies: Cookies) -> "Hold":
+    def beside(self, cookies: Cookies) -> Hold:
         """Return the hold for a table with *cookies*, whose hooks outlast their last service."""
         return replace(self, has_cookies=self.used and cookies.used)
 

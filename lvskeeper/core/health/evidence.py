@@ -20,12 +20,12 @@ class Evidence(NamedTuple):
     """Probes that began at this time or later confirm it; ``None`` if there were none yet."""
 
 
-def is_served(pool: "Pool[Any]") -> bool:
+def is_served(pool: Pool[Any]) -> bool:
     """Return whether *pool* is served, and no lack of resources here blocks its checks."""
     return pool.is_served and _blocked_at(pool) == -inf
 
 
-def last_checked(pools: Iterable["Pool[Any]"], now: float) -> float | None:
+def last_checked(pools: Iterable[Pool[Any]], now: float) -> float | None:
     """Return ``Evidence.checked`` of *pools*, which count as served only if all of them are."""
     pools = list(pools)
     failed = [
@@ -37,7 +37,7 @@ def last_checked(pools: Iterable["Pool[Any]"], now: float) -> float | None:
     return None if found == -inf else found
 
 
-def _blocked_at(pool: "Pool[Any]") -> float:
+def _blocked_at(pool: Pool[Any]) -> float:
     """Return since when a lack of resources has blocked checks of all servers that are up."""
     found = []
     for server in pool.servers.values():
@@ -48,7 +48,7 @@ def _blocked_at(pool: "Pool[Any]") -> float:
     return min(found, default=-inf)
 
 
-def _stopped_at(checker: "Checker") -> float:
+def _stopped_at(checker: Checker) -> float:
     last = checker.last
     if last is None or not last.shortage:
         return -inf
@@ -56,7 +56,7 @@ def _stopped_at(checker: "Checker") -> float:
     return checker.last_at - last.elapsed if checker.broken > checker.spec.retry else -inf
 
 
-def _serving_at(pool: "Pool[Any]", now: float) -> float:
+def _serving_at(pool: Pool[Any], now: float) -> float:
     """Return since when enough servers have passed all their checks."""
     backups = pool.backups_serve
     passed = [
@@ -75,7 +75,7 @@ def _serving_at(pool: "Pool[Any]", now: float) -> float:
     return -inf
 
 
-def _failing_at(pool: "Pool[Any]", now: float) -> float:
+def _failing_at(pool: Pool[Any], now: float) -> float:
     """Return since when all failed servers have failed again; weights of 0 need no check."""
     failed = [
         max(_began(checker, passed=False) for checker in server.checkers)
@@ -85,7 +85,7 @@ def _failing_at(pool: "Pool[Any]", now: float) -> float:
     return min((began for began in failed if began > -inf), default=-inf if failed else now)
 
 
-def _began(checker: "Checker", *, passed: bool) -> float:
+def _began(checker: Checker, *, passed: bool) -> float:
     """Return when the last probe began if its outcome equals *passed*, else minus infinity."""
     last = checker.last
     if last is None or last.phase is Phase.INTERNAL:

@@ -252,7 +252,7 @@ class Pool(Generic[K]):
             effects.append(QuorumMissing(self.live_weight, self.gain_at, known=self._past_quorum))
         return effects + self._update_backups()
 
-    def carry(self, old: "Pool[K]") -> list[PoolEffect[K]]:
+    def carry(self, old: Pool[K]) -> list[PoolEffect[K]]:
         """Start with the state of *old* after a reload; *old* must not be used any more.
 
         Checks with the same server and target continue with the new times, with their running

@@ -307,11 +307,11 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
     """
     raw_ping: bool = False
     """Whether pings use a raw socket, which needs CAP_NET_RAW as VRRP does, but no sysctl."""
-    fallback: "CheckSpec | None" = None
+    fallback: CheckSpec | None = None
     """``vrrp_check`` only: the probe that follows if the port refuses this one."""
 
     @property
-    def target(self) -> "CheckSpec":
+    def target(self) -> CheckSpec:
         """The target of the check: the spec with every time and start policy at its default.
 
         Checks with the same target are the same check: a reload that only changes times keeps the
@@ -320,7 +320,7 @@ class CheckSpec(msgspec.Struct, frozen=True, omit_defaults=True, cache_hash=True
         return msgspec.structs.replace(self, **_POLICY_DEFAULTS)
 
     @property
-    def request(self) -> "CheckSpec":
+    def request(self) -> CheckSpec:
         """The request and its timing, without the effect of the answer on the server.
 
         Checks of several virtual servers with the same value share one probe.

@@ -23,11 +23,11 @@ class Counts(NamedTuple):
     bytes_in: int = 0
     bytes_out: int = 0
 
-    def plus(self, other: Sequence[int]) -> "Counts":
+    def plus(self, other: Sequence[int]) -> Counts:
         """Return the sums."""
         return Counts(*[count + more for count, more in zip(self, other, strict=True)])
 
-    def minus(self, other: "Counts") -> "Counts":
+    def minus(self, other: Counts) -> Counts:
         """Return the differences."""
         return self.plus([-count for count in other])
 
@@ -41,7 +41,7 @@ class Tally(Struct, frozen=True, array_like=True):
     seen: int = 0
     """Packets that IPVS itself had counted. A lower count means that its counters were reset."""
 
-    def after(self, new: Counts, seconds: float, seen: int | None) -> "Tally":
+    def after(self, new: Counts, seconds: float, seen: int | None) -> Tally:
         """Return the tally *seconds* later; *seen* is ``None`` if IPVS lacks the entry now."""
         seen = self.seen if seen is None else seen
         before = self if seen >= self.seen else Tally()

@@ -16,7 +16,7 @@ class Open(NamedTuple):
     """Further entries, whose handshake has not been finished."""
     has_udp: bool = False
 
-    def plus(self, other: "Open") -> "Open":
+    def plus(self, other: Open) -> Open:
         """Return the entries of both."""
         return Open(
             self.connections + other.connections,

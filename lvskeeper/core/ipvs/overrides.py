@@ -111,7 +111,7 @@ class Order(Struct, frozen=True):
         """Whether it waits for connections to end."""
         return self.kind is not Kind.WEIGHT
 
-    def after(self, old: "Order | None") -> "Order":
+    def after(self, old: Order | None) -> Order:
         """Return it as it follows *old*: a repetition keeps its age, its author and its reason."""
         if old is None or (old.kind, old.weight) != (self.kind, self.weight):
             return self
@@ -128,7 +128,7 @@ class Order(Struct, frozen=True):
         abandoned = self.orphaned is not None and now >= self.orphaned + ORPHAN_TIMEOUT
         return abandoned or self.has_expired(now)
 
-    def on_clock(self, boot: float) -> "Order":
+    def on_clock(self, boot: float) -> Order:
         """Return it with times on a monotonic clock that began at the time of day *boot*."""
         if self.boot is None or abs(shift := self.boot - boot) < MIN_CLOCK_STEP:
             return self

@@ -26,7 +26,7 @@ class Family(IntEnum):
     INET6 = 10
 
     @staticmethod
-    def of(address: Address) -> "Family":
+    def of(address: Address) -> Family:
         """Return the family of *address*, which follows from its length."""
         return Family.INET if len(address) == 4 else Family.INET6
 

@@ -157,7 +157,7 @@ def read_endpoint(text: str, protocol: int, names: Names) -> tuple[bytes, int | 
     return None if number is None else (address, number)
 
 
-def _virtual(protocol: int) -> "_Reader":
+def _virtual(protocol: int) -> _Reader:
     def read(request: Request, text: str | None, names: Names) -> None:
         _give(request, "service-address")
         request.protocol = protocol
@@ -239,7 +239,7 @@ def _server(request: Request, text: str | None, names: Names) -> None:
     request.server_port = request.port if port is None else port
 
 
-def _forward(method: int) -> "_Reader":
+def _forward(method: int) -> _Reader:
     def read(request: Request, _text: str | None, _: Names) -> None:
         _give(request, "forwarding-method")
         request.forward = method
@@ -300,7 +300,7 @@ def _tunnel_type(request: Request, text: str | None, _: Names) -> None:
     request.tunnel_type = TUNNEL_TYPES.index(text)
 
 
-def _checksum(name: str, flag: int) -> "_Reader":
+def _checksum(name: str, flag: int) -> _Reader:
     def read(request: Request, _text: str | None, _: Names) -> None:
         _give(request, name)
         request.tunnel_flags |= flag

@@ -160,7 +160,7 @@ class Path(NamedTuple):
         server = f"{IP[self.server_size]} daddr"
         return f"{inner.address(0)} . {inner.ports} . {inner.address(1)} . {server}"
 
-    def read(self, keys: Iterable[bytes]) -> Iterator["Handshake"]:
+    def read(self, keys: Iterable[bytes]) -> Iterator[Handshake]:
         """Yield the handshakes that elements with *keys* stand for."""
         size, translates = self.size, self.translates
         # The kernel pads a port to four bytes.

@@ -112,7 +112,7 @@ class Table:
             return ""
         return table_text(TABLE, self.lines) + _commands("add", self.elements)
 
-    def changes_from(self, old: "Table") -> str | None:
+    def changes_from(self, old: Table) -> str | None:
         """Return the commands that turn *old* into it and keep the unanswered SYNs, if any can."""
         if not self._paths or self.lines != old.lines:
             return None

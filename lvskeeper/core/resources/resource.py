@@ -44,13 +44,13 @@ class Transition(NamedTuple):
 
     event: Event
     states: set[State]
-    handler: Callable[["Resource", float], None]
+    handler: Callable[[Resource, float], None]
     to: set[State]
     """The other states that may follow. The handler may also leave the state as it is."""
 
 
 def _row(
-    event: Event, states: set[State], handler: Callable[["Resource", float], None], *to: State
+    event: Event, states: set[State], handler: Callable[[Resource, float], None], *to: State
 ) -> Transition:
     return Transition(event, states, handler, set(to))
 

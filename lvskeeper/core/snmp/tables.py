@@ -29,7 +29,7 @@ class Table(Generic[Row]):
         values = ((number, self.columns[number][1](row)) for number in numbers)
         return [((*self.entry, number, *index), value) for number, value in values if value]
 
-    def filled(self, rows: Mapping[Oid, Row]) -> "Filled":
+    def filled(self, rows: Mapping[Oid, Row]) -> Filled:
         """Return the table with its *rows*, by their indexes."""
         return self, rows
 

@@ -24,7 +24,7 @@ class SyncRole(msgspec.Struct, frozen=True, tag=True):
         """Whether it is master of any instance."""
         return self.master or self.others
 
-    def has_lost(self, before: "SyncRole") -> bool:
+    def has_lost(self, before: SyncRole) -> bool:
         """Return whether the peer may now serve connections that this director has served."""
         has_fewer = self.masters < before.masters
         has_lost_followed = before.master and not self.master

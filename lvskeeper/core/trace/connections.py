@@ -29,7 +29,7 @@ class Ends(NamedTuple):
     target: Endpoint
 
     @property
-    def reversed(self) -> "Ends":
+    def reversed(self) -> Ends:
         """The other direction."""
         return Ends(self.protocol, self.target, self.source)
 

@@ -71,7 +71,7 @@ class FaultKind(Enum):
     """Its adverts do not arrive, and a peer has better evidence that it can serve."""
 
     @classmethod
-    def _missing_(cls, value: object) -> "FaultKind | None":
+    def _missing_(cls, value: object) -> FaultKind | None:
         """Read the words that recordings of earlier versions have."""
         return cls.DIRECTOR if value == "director does not answer" else None
 
@@ -129,7 +129,7 @@ class Cause(Enum):
     RESUMED = "the machine was suspended"
 
     @classmethod
-    def _missing_(cls, value: object) -> "Cause | None":
+    def _missing_(cls, value: object) -> Cause | None:
         """Read the words that recordings of earlier versions have."""
         return cls.STALLED if value == "our own process stood still for too long" else None
 

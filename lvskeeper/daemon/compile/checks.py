@@ -63,7 +63,7 @@ class Common(Struct, frozen=True):
     secure: bool
     """``enable_script_security``."""
     ssl: Ssl
-    files: "Mapping[str, TrackFile]"
+    files: Mapping[str, TrackFile]
     """The ``track_file`` blocks by name."""
     mails: bool | None = None
     """``smtp_alert_checker``; if that is not set, ``smtp_alert``."""
@@ -291,7 +291,7 @@ def _udp(check: UdpCheck) -> health.Udp:
     )
 
 
-def _file(check: FileCheck, file: "TrackFile", defaults: ScriptDefaults) -> health.FileNumber:
+def _file(check: FileCheck, file: TrackFile, defaults: ScriptDefaults) -> health.FileNumber:
     weight = check.weight or file.weight
     init = file.init_file
     return health.FileNumber(

@@ -23,7 +23,7 @@ class DraftFiles:
         self.protection: Final = files.protection
         self.script_text: Final = files.script_text
 
-    def elsewhere(self) -> "DraftFiles":
+    def elsewhere(self) -> DraftFiles:
         """Return the same files for another node, whose service is unknown."""
         return DraftFiles(LocalFiles(), None, self._draft, self._target)
 

@@ -55,8 +55,8 @@ def load_file(
     path: str,
     options: LoadOptions = DEFAULT_OPTIONS,
     *,
-    host: "LocalHost | None" = None,
-    last: "LastCompilation | None" = None,
+    host: LocalHost | None = None,
+    last: LastCompilation | None = None,
     running: int = 0,
     starting: bool = False,
 ) -> Loaded:
@@ -147,10 +147,10 @@ def load_file(
 
 def _with_specs(
     findings: Loaded,
-    config: "Config",
+    config: Config,
     options: LoadOptions,
     node: str,
-    last: "LastCompilation | None",
+    last: LastCompilation | None,
 ) -> Loaded:
     """Return *findings* with all that the processes need of *config*."""
     if options.umask is not None:
@@ -235,7 +235,7 @@ def loader_main(
     return main
 
 
-def _web(config: "Config") -> WebSpec | None:
+def _web(config: Config) -> WebSpec | None:
     defs = config.global_defs
     if defs.web_listen is None:
         return None

@@ -98,7 +98,7 @@ class LocalHost:
         )
 
     @cached_property
-    def _links(self) -> "dict[str, Link]":
+    def _links(self) -> dict[str, Link]:
         with suppress(OperatorError), RouteClient() as client:
             return {link.name: link for link in client.links()}
         return {}
@@ -112,12 +112,12 @@ class LocalHost:
         except OSError, ValueError:
             return 0  # virtual devices, and links that are down
 
-    def networks(self, interface: str) -> "Collection[IPv4Network]":
+    def networks(self, interface: str) -> Collection[IPv4Network]:
         """Return the IPv4 networks that an interface is connected to."""
         return self._networks.get(interface, ())
 
     @cached_property
-    def _networks(self) -> "dict[str, list[IPv4Network]]":
+    def _networks(self) -> dict[str, list[IPv4Network]]:
         """The networks without a gateway in the routing table, by their interfaces."""
         found: dict[str, list[IPv4Network]] = {}
         with suppress(OSError):
@@ -156,13 +156,13 @@ class LocalHost:
             return read_number(f"net/ipv4/vs/{name}")
 
     def start_problem(
-        self, argv: Sequence[str], who: "ScriptDefaults", *, secure: bool
+        self, argv: Sequence[str], who: ScriptDefaults, *, secure: bool
     ) -> Unstartable | None:
         """Return why the daemon cannot start a command as *who*."""
         service = self.service if self.for_service else None
         return start_problem(argv, who, service, secure=secure, is_daemon=not self.for_user)
 
-    def script_risk(self, argv: Sequence[str], who: "ScriptDefaults") -> tuple[str, str]:
+    def script_risk(self, argv: Sequence[str], who: ScriptDefaults) -> tuple[str, str]:
         """Return who else can change a command, or why the service could not run it; and a hint."""
         why, hint = weakness(argv, who)
         return why or (self.service.command_problem(argv) if self.service else ""), hint
@@ -198,13 +198,13 @@ class LocalHost:
             return None
         return "EXPOSED_KEY", f"other users can read or write {path}", self.files.protection(path)
 
-    def refused(self, config: "Config") -> "Collection[Refused]":
+    def refused(self, config: Config) -> Collection[Refused]:
         """Return what the kernel would refuse to the instances of *config*, as far as known."""
         if os.geteuid() != 0:
             return ()
         return refused_entries(config)
 
-    def lacking_programs(self, config: "Config") -> dict[str, OperatorError]:
+    def lacking_programs(self, config: Config) -> dict[str, OperatorError]:
         """Return the keywords of *config* whose eBPF programs this installation lacks, and why."""
         blocks = [model for server in config.served for model in (server, *server.settings)]
         # Test cheaply before compiling: most files have no such keyword, and a check must be quick.
@@ -229,7 +229,7 @@ class LocalHost:
         return self.service.user_problem(user) if self.service else ""
 
     @cached_property
-    def service(self) -> "Service | None":
+    def service(self) -> Service | None:
         """The installed service, if there is one."""
         return read_service()
 

@@ -15,7 +15,7 @@ lazy from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, VRRP
 lazy from lvskeeper.daemon.specs.router import RouterSpec
 
 
-def of_vrrp(router: "RouterSpec") -> Iterator[OwnPackets]:
+def of_vrrp(router: RouterSpec) -> Iterator[OwnPackets]:
     """Yield adverts, reports, heartbeats, and the BFD of ``fast_failover``."""
     for config in router.instances:
         group = config.group or (GROUP6 if config.spec.key.family == 6 else GROUP4)

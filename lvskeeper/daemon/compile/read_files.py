@@ -15,7 +15,7 @@ lazy from lvskeeper.config.diagnostics.source import Files, Source
 class ReadFiles:
     """Wraps *files*, and records the glob patterns that are searched."""
 
-    def __init__(self, files: "Files") -> None:
+    def __init__(self, files: Files) -> None:
         self._files: Final = files
         self._patterns: Final[dict[str, tuple[str, ...]]] = {}
         self.read_text: Final = files.read_text
@@ -31,7 +31,7 @@ class ReadFiles:
         self._patterns[_absolute(pattern)] = tuple(map(_absolute, found))
         return found
 
-    def view(self, sources: Iterable["Source"]) -> FilesView:
+    def view(self, sources: Iterable[Source]) -> FilesView:
         """Return the patterns, and the checksums of *sources*."""
         return FilesView(
             {_absolute(source.path): _sum(source.text) for source in sources}, self._patterns

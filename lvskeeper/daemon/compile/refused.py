@@ -11,7 +11,7 @@ lazy from lvskeeper.config.model.vrrp import VrrpInstance
 lazy from lvskeeper.daemon.specs.router import InstanceConfig
 
 
-def refused_entries(config: "Config") -> tuple[Refused, ...]:
+def refused_entries(config: Config) -> tuple[Refused, ...]:
     """Return the watched entries of *config* that the kernel refuses, with its reasons."""
     spec = compile_router(config)
     if spec is None or config.vrrp is None:
@@ -32,9 +32,7 @@ def refused_entries(config: "Config") -> tuple[Refused, ...]:
     )
 
 
-def _changes(
-    instance: "VrrpInstance", compiled: "InstanceConfig"
-) -> Iterator[tuple[str, int, Change]]:
+def _changes(instance: VrrpInstance, compiled: InstanceConfig) -> Iterator[tuple[str, int, Change]]:
     """Yield what an instance installs, with the block and the number of each entry."""
     numbers = {entry.address: number for number, entry in enumerate(instance.held)}
     for held in compiled.addresses:

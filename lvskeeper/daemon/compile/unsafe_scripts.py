@@ -19,7 +19,7 @@ lazy from lvskeeper.daemon.compile.script_start import start_problem
 Tracker = TypeVar("Tracker", VrrpInstance, SyncGroup)
 
 
-def without_unsafe_scripts(config: Config, host: "LocalHost | None") -> tuple[Config, list[str]]:
+def without_unsafe_scripts(config: Config, host: LocalHost | None) -> tuple[Config, list[str]]:
     """Return *config* without those scripts, and for each script the cause and the fix.
 
     Without *host*, the answer is for a daemon with the user of this process.

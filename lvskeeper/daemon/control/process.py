@@ -168,7 +168,7 @@ class ControlServer:
         hint = "Set mode and group with `control_socket` in global_defs."
         await self._send_problem(f"control socket {self._path}: {reason}", hint)
 
-    async def _join_cluster(self, spec: "ClusterSpec | None") -> None:
+    async def _join_cluster(self, spec: ClusterSpec | None) -> None:
         """Work as a node of the cluster *spec* from now on; with ``None``, leave the cluster."""
         if self._in_cluster is not None:
             self._in_cluster.cancel()
@@ -178,7 +178,7 @@ class ControlServer:
             self._cluster = Cluster(spec, self.query, self._send_problem, self._send)
             self._in_cluster = asyncio.create_task(self._cluster.run())
 
-    async def _follow_web(self, spec: "WebSpec | None") -> None:
+    async def _follow_web(self, spec: WebSpec | None) -> None:
         """Serve the pages as *spec* says from now on."""
         if spec == self._web_spec:
             return
@@ -217,7 +217,7 @@ class ControlServer:
         view = view.with_refusals([f"web_listen: {self._web_problem}"])
         return msgspec.structs.replace(reply, body=msgspec.Raw(msgspec.json.encode(view)))
 
-    def _samples(self) -> "History":
+    def _samples(self) -> History:
         """Return the samples for the graphs, which are taken from the first call on."""
         if self._history is None:
             self._history = History()
@@ -231,7 +231,7 @@ class ControlServer:
         with contextlib.suppress(ConnectionError):
             await self._channel.send(message)
 
-    async def view_cluster(self) -> "ClusterView":
+    async def view_cluster(self) -> ClusterView:
         """Return the state of all nodes; raise :class:`RequestError` if there are none."""
         if self._cluster is None:
             raise RequestError(

@@ -57,7 +57,7 @@ class RemoteWeb:
         self,
         spec: WebSpec,
         get_snapshot: SnapshotSource,
-        history: "History",
+        history: History,
         report: Callable[[str, str], Awaitable[None]],
         refuse: Callable[[str, str], None],
     ) -> None:

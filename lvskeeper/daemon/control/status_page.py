@@ -57,7 +57,7 @@ class Pages:
         self._get_snapshot = get_snapshot
         self._pending_snapshot: asyncio.Future[Snapshot] | None = None
 
-    def add_to(self, app: web.Application, history: "History | None" = None) -> None:
+    def add_to(self, app: web.Application, history: History | None = None) -> None:
         """Add the routes to *app*; the status page only with the *history* of its graphs."""
         app.router.add_get("/metrics", self._metrics)
         app.router.add_get("/healthz", self._health)
@@ -78,7 +78,7 @@ class Pages:
     def _forget(self, _done: object) -> None:
         self._pending_snapshot = None
 
-    async def _page(self, history: "History", request: web.Request) -> web.Response:
+    async def _page(self, history: History, request: web.Request) -> web.Response:
         query = request.query
         choice = Choice(query.get("q", ""), DAY if query.get("span") == DAY.name else HOUR)
         try:
@@ -153,7 +153,7 @@ def for_everyone(get_snapshot: SnapshotSource) -> SnapshotSource:
 
 
 async def serve_web(
-    listener: socket.socket, get_snapshot: SnapshotSource, history: "History"
+    listener: socket.socket, get_snapshot: SnapshotSource, history: History
 ) -> None:
     """Serve the pages on *listener* forever."""
     app = web.Application(client_max_size=0, middlewares=[_guard])

@@ -319,7 +319,7 @@ class DirectorRole:
         finally:
             reconciler.changing.release()
 
-    async def _apply_in_turn(self, message: Apply, *, after: "asyncio.Task[None] | None") -> None:
+    async def _apply_in_turn(self, message: Apply, *, after: asyncio.Task[None] | None) -> None:
         if after is not None:
             await asyncio.wait({after})
         async with self._reconciler.changing:
@@ -407,7 +407,7 @@ async def _read(encoded: msgspec.Raw, known: Expanded) -> DirectorSpec:
     return replace(message.spec, virtual_servers=tuple(virtual_servers))
 
 
-async def _drop(task: "asyncio.Task[None] | None") -> None:
+async def _drop(task: asyncio.Task[None] | None) -> None:
     """Cancel *task* and wait for its end."""
     if task is not None:
         task.cancel()

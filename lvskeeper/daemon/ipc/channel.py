@@ -283,7 +283,7 @@ class Channel:
         """Called before each message is sent, so that waiting events are sent first."""
 
     @classmethod
-    async def connect(cls, sock: socket.socket) -> "Channel":
+    async def connect(cls, sock: socket.socket) -> Channel:
         """Return a channel that uses the connected *sock* and owns it."""
         reader, writer = await asyncio.open_connection(sock=sock, limit=2**20)
         return cls(reader, writer)
@@ -310,7 +310,7 @@ class Channel:
             self._writer.write(encode(message))
         return True
 
-    async def receive(self, decoder: "msgspec.json.Decoder[Message]") -> Message | None:
+    async def receive(self, decoder: msgspec.json.Decoder[Message]) -> Message | None:
         """Return the next message, or ``None`` if the other end is gone."""
         try:
             (length,) = _LENGTH.unpack(await self._reader.readexactly(_LENGTH.size))

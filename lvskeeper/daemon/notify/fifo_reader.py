@@ -41,7 +41,7 @@ class FifoReader:
         *,
         secure: bool,
         pause: float = FIRST_RESTART_DELAY,
-        after: "FifoReader | None" = None,
+        after: FifoReader | None = None,
     ) -> None:
         """Start *script* with the path of *writer* as its last argument.
 
@@ -93,7 +93,7 @@ class FifoReader:
         """Wait until it has ended: a few seconds at most after :meth:`end`."""
         await asyncio.wait({self._task})
 
-    async def _run(self, after: "FifoReader | None") -> None:
+    async def _run(self, after: FifoReader | None) -> None:
         if after is not None:
             await after.ended()
         await self._writer.prepare_reader()

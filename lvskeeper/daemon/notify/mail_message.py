@@ -40,7 +40,7 @@ def parse_mail_address(text: str) -> MailAddress:
 
 def compose(
     sender: MailAddress, recipients: Iterable[MailAddress], subject: str, body: str, host: str
-) -> "EmailMessage":
+) -> EmailMessage:
     """Return a mail with all headers; *host* is the name of this machine."""
 
     class WholeSubject(EmailPolicy):

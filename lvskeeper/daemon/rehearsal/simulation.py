@@ -181,7 +181,7 @@ class Simulation:
             for node, (key, event) in watching.beat(self.down, end):
                 self._input(node, self.routers[node].on(key, event, end))
 
-    def give(self, node: Node, key: "InstanceKey", event: ev.Event) -> None:
+    def give(self, node: Node, key: InstanceKey, event: ev.Event) -> None:
         """Let *event* happen to an instance of *node*."""
         self._input(node, self.routers[node].on(key, event, self._now))
 

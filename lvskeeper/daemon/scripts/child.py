@@ -348,7 +348,7 @@ class Output:
         self._loop = asyncio.get_running_loop()
         self._pause: asyncio.TimerHandle | None = None
 
-    def __enter__(self) -> "Output":
+    def __enter__(self) -> Output:
         return self
 
     def __exit__(self, *_: object) -> None:

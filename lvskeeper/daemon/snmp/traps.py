@@ -39,7 +39,7 @@ class Change(msgspec.Struct, frozen=True):
         return rfc.PREEMPTION if self.peer else self.cause
 
     @classmethod
-    def of(cls, entry: Entry) -> "Change":
+    def of(cls, entry: Entry) -> Change:
         """Return the change that *entry* reports."""
         return replace(msgspec.json.decode(entry.fields, type=cls), event=entry.event)
 

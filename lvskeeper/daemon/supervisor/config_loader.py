@@ -41,7 +41,7 @@ class _LoaderProcess:
         self._channel = channel
 
     @classmethod
-    async def start(cls, main: Callable[[socket], int]) -> "_LoaderProcess":
+    async def start(cls, main: Callable[[socket], int]) -> _LoaderProcess:
         """Start it; raise ``OSError`` if the machine allows no further process."""
         child = fork_child("loader", main, die_with_parent=True)
         return cls(child, await Channel.connect(child.sock))

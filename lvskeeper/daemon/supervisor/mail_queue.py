@@ -116,7 +116,7 @@ def _send(spec: MailSpec, subject: str, body: str) -> _Outcome:
     return outcome._replace(left=left)
 
 
-def _refusals(recipients: dict[str, tuple[int, bytes]], otherwise: int) -> "_Outcome":
+def _refusals(recipients: dict[str, tuple[int, bytes]], otherwise: int) -> _Outcome:
     """Return the result for refused *recipients*; without a retry its status is *otherwise*."""
     texts = {
         name: f"{name}: {code} {text.decode(errors='replace')}"
@@ -142,7 +142,7 @@ class _Mail(Struct, frozen=True):
     deferred: int = 0
     """How many times it was deferred."""
 
-    def to(self, recipients: tuple[str, ...]) -> "_Mail":
+    def to(self, recipients: tuple[str, ...]) -> _Mail:
         """Return the same mail for only these *recipients*."""
         return replace(self, spec=replace(self.spec, recipients=recipients))
 

@@ -113,14 +113,14 @@ class SideProcesses:
     def _needs_checks(self, loaded: Loaded) -> bool:
         return loaded.has_checks and self._check_socket is not None
 
-    def _make_checks(self, _loaded: Loaded) -> "list[CheckProcess]":
+    def _make_checks(self, _loaded: Loaded) -> list[CheckProcess]:
         assert self._check_socket is not None
         return [CheckProcess(self._check_socket, self._emit)]
 
     def _needs_snmp(self, loaded: Loaded) -> bool:
         return loaded.snmp != NOTHING and not self._dry_run
 
-    def _make_snmp(self, _loaded: Loaded) -> "list[SnmpProcess]":
+    def _make_snmp(self, _loaded: Loaded) -> list[SnmpProcess]:
         # The events of the start become traps; those before a reload that enables SNMP do not.
         after = self._handler.event_history.ring.last if self._has_started else 0
         return [SnmpProcess(self._run_dir, self._roles, self._handler, self._emit, after)]

@@ -98,7 +98,7 @@ class Table:
         self._value_size: Final = value_size
 
     @classmethod
-    def pinned(cls, path: Path, key_size: int, value_size: int) -> "Table":
+    def pinned(cls, path: Path, key_size: int, value_size: int) -> Table:
         """Open the map at *path*. Raises :class:`OperatorError`."""
         fd: int = _library().bpf_obj_get(os.fsencode(path))
         if fd < 0:
@@ -250,11 +250,11 @@ class Programs:
             raise _failure(f"cannot attach the program {name}")
         self._links.append(link)
 
-    def receive(self, name: str, receiver: Callable[[bytes], None]) -> "Ring":
+    def receive(self, name: str, receiver: Callable[[bytes], None]) -> Ring:
         """Return the ring buffer *name*, which passes each event to *receiver*."""
         return Ring(_library().bpf_map__fd(self._map(name)), receiver)
 
-    def descriptors(self) -> "Descriptors":
+    def descriptors(self) -> Descriptors:
         """Return all maps and programs; they stay usable after :meth:`close`."""
         return Descriptors(dict(self._all("map")), dict(self._all("program")))
 

@@ -69,7 +69,7 @@ class Neighbour(NamedTuple):
     device: int
 
     @property
-    def solicited(self) -> "Neighbour":
+    def solicited(self) -> Neighbour:
         """The solicited-node group of this address; IPv6 needs an entry for it, too."""
         return Neighbour(Address(_SOLICITED_NODES + self.address[13:]), self.device)
 

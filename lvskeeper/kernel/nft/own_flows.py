@@ -36,7 +36,7 @@ class Flow(NamedTuple):
     ports: tuple[int, ...] = ()
 
     @property
-    def reply(self) -> "Flow":
+    def reply(self) -> Flow:
         """The other direction."""
         return Flow(self.destination, self.source, self.protocol, self.ports[::-1])
 

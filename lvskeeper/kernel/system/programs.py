@@ -161,7 +161,7 @@ def _content(descriptor: int) -> bytes:
         return file.read()
 
 
-def _strings(texts: "Iterator[str] | Sequence[str]") -> "ctypes.Array[ctypes.c_char_p]":
+def _strings(texts: Iterator[str] | Sequence[str]) -> ctypes.Array[ctypes.c_char_p]:
     encoded = [os.fsencode(text) for text in texts]
     return (ctypes.c_char_p * (len(encoded) + 1))(*encoded, None)
 

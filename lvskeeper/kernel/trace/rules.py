@@ -57,7 +57,7 @@ class TraceMessage(Struct, frozen=True):
     rule: int
     dropped: bool
     by_policy: bool
-    headers: "Headers | None"
+    headers: Headers | None
     device_in: int = 0
     device_out: int = 0
 

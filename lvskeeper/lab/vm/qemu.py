@@ -83,7 +83,7 @@ class Vm:
         self._process: subprocess.Popen[bytes] | None = None
         self._console = threading.Thread(target=self._keep_console, daemon=True)
 
-    def __enter__(self) -> "Vm":
+    def __enter__(self) -> Vm:
         try:
             port = self._folder / "port"
             self._listener.bind(str(port))

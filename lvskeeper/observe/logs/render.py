@@ -162,7 +162,7 @@ def _resolve(log_format: LogFormat, stream: Stream) -> LogFormat:
     return LogFormat.KEYVALUE if "JOURNAL_STREAM" in os.environ else LogFormat.JSON
 
 
-def _processors(log_format: LogFormat, *, colors: bool) -> "list[Processor]":
+def _processors(log_format: LogFormat, *, colors: bool) -> list[Processor]:
     stamp = structlog.processors.TimeStamper(fmt="iso", utc=True)
     match log_format:
         case LogFormat.KEYVALUE | LogFormat.SYSLOG:
@@ -176,7 +176,7 @@ def _processors(log_format: LogFormat, *, colors: bool) -> "list[Processor]":
             return [stamp, _order, structlog.processors.JSONRenderer(to_json)]
 
 
-def _plain(_logger: "WrappedLogger", _method: str, event: "EventDict") -> "EventDict":
+def _plain(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Escape control characters, which could move the terminal's cursor."""
     return {
         key: escape_controls(value) if isinstance(value, str) else value
@@ -184,29 +184,29 @@ def _plain(_logger: "WrappedLogger", _method: str, event: "EventDict") -> "Event
     }
 
 
-def _order(_logger: "WrappedLogger", _method: str, event: "EventDict") -> "EventDict":
+def _order(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
     """Put the fields that identify a line first, so that people can read JSON lines too."""
     head = {key: event.pop(key) for key in ("timestamp", "level", "event", "role")}
     return {**head, **event}
 
 
-def _journal(_logger: "WrappedLogger", _method: str, event: "EventDict") -> str:
+def _journal(_logger: WrappedLogger, _method: str, event: EventDict) -> str:
     """Return ``<5>event key=value``. The journal reads the priority from the prefix."""
     priority = _LEVELS[event.pop("level")]
     return f"<{priority:d}>{_pairs(event)}"
 
 
-def _text(_logger: "WrappedLogger", _method: str, event: "EventDict") -> str:
+def _text(_logger: WrappedLogger, _method: str, event: EventDict) -> str:
     """Return ``time level event key=value``."""
     return f"{event.pop('timestamp')} {event.pop('level')} {_pairs(event)}"
 
 
-def _pairs(event: "EventDict") -> str:
+def _pairs(event: EventDict) -> str:
     name = event.pop("event")
     return " ".join([name, *(f"{key}={format_value(value)}" for key, value in event.items())])
 
 
-def _compat_line(line: "Line", role: str, log_format: LogFormat) -> str:
+def _compat_line(line: Line, role: str, log_format: LogFormat) -> str:
     """Return *line*, which is in keepalived's wording, in *log_format*."""
     text = escape_controls(line.text.replace("\n", " "))
     match log_format:

@@ -78,7 +78,7 @@ class _Ring:
         kept = self._last - self._span.slots < slot <= self._last
         return self._get(slot) if kept else (nan,) * _VALUES
 
-    def _get(self, slot: int) -> "array[float]":
+    def _get(self, slot: int) -> array[float]:
         first = slot % self._span.slots * _VALUES
         return self._values[first : first + _VALUES]
 

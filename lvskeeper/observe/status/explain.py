@@ -33,7 +33,7 @@ class Reason(Struct, frozen=True):
     """A sentence and the causes behind it."""
 
     text: str
-    because: tuple["Reason", ...] = ()
+    because: tuple[Reason, ...] = ()
 
     def lines(self, depth: int = 0) -> Iterable[str]:
         """Yield the sentence and, indented, its causes."""

@@ -53,7 +53,7 @@ class ProblemView(Struct, frozen=True):
     @classmethod
     def of(
         cls, kind: ProblemKind, text: str, hint: str = "", part: str = "", *, keyword: str = ""
-    ) -> "ProblemView":
+    ) -> ProblemView:
         """Return a problem of *kind*."""
         of_file = kind is ProblemKind.FILE_UNUSABLE
         return cls(text, hint, part, of_file, keyword or _KEYWORDS.get(kind, ""), kind.label)

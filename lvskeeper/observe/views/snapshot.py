@@ -176,12 +176,12 @@ class ReloadView(msgspec.Struct, frozen=True):
     peers_need: tuple[str, ...] = ()
     """Changed keywords that must be the same on the peers."""
 
-    def with_changed_rules(self, keywords: Sequence[str]) -> "ReloadView":
+    def with_changed_rules(self, keywords: Sequence[str]) -> ReloadView:
         """Return it with changed *keywords*, whose effect on the peers is not verified."""
         message = "applied" if keywords and self.message == APPLIED else self.message
         return replace(self, message=message, peers_need=tuple(keywords))
 
-    def with_refusals(self, refusals: Sequence[str]) -> "ReloadView":
+    def with_refusals(self, refusals: Sequence[str]) -> ReloadView:
         """Return it with more that is not in place."""
         return replace(
             self,
@@ -260,7 +260,7 @@ class Snapshot(msgspec.Struct, frozen=True):
         router = self.router.refusals if self.router else ()
         return director + router + others
 
-    def with_cluster(self, cluster: ClusterSummary | None) -> "Snapshot":
+    def with_cluster(self, cluster: ClusterSummary | None) -> Snapshot:
         """Return it with *cluster*, which may know of a second master that sends no adverts."""
         router = self.router
         if router is not None and cluster is not None and cluster.two_masters:

@@ -337,7 +337,7 @@ def test_a_word_of_rules_that_is_not_served_is_known(word: str) -> None:
 )
 def test_words_make_an_entry_or_a_refusal_that_points_at_one_of_them(
     read: EntryReader,
-    model: type[AddressEntry] | type[RouteEntry] | type[RuleEntry],
+    model: type[AddressEntry | RouteEntry | RuleEntry],
     first: str,
     words: list[str],
     *,

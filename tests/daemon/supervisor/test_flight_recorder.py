@@ -49,7 +49,7 @@ class Bench:
         """Whether a recording is about to be written."""
         return self.flight_recorder._waiting is not None
 
-    def report(self, event: "Event") -> None:
+    def report(self, event: Event) -> None:
         self.reported.append(event)
         self.came.set()
 

@@ -664,7 +664,7 @@ def python(program: Path) -> Path:
     return program
 
 
-def start(*argv: str | Path) -> "subprocess.Popen[bytes]":
+def start(*argv: str | Path) -> subprocess.Popen[bytes]:
     return subprocess.Popen(argv, start_new_session=True)
 
 

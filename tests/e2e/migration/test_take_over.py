@@ -52,7 +52,7 @@ class Site:
     def file(self) -> Path:
         return self.theirs.file
 
-    def lvskeeper(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+    def lvskeeper(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = [sys.executable, "-m", "lvskeeper", *arguments]
         return self.theirs.lab.director.run(command, check=False, timeout=WAIT_TIMEOUT)
 

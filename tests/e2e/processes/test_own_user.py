@@ -42,7 +42,7 @@ def configuration() -> str:
 class Site:
     lab: Laboratory
     folder: Path
-    process: "subprocess.Popen[str]"
+    process: subprocess.Popen[str]
 
     @property
     def log(self) -> str:

@@ -33,11 +33,11 @@ def _start(it: Site) -> None:
     it.wait_for_holders(OWN)
 
 
-def _command(it: Site, *words: str) -> "subprocess.CompletedProcess[str]":
+def _command(it: Site, *words: str) -> subprocess.CompletedProcess[str]:
     return it.lan.own.run([sys.executable, "-m", "lvskeeper", *words], check=False)
 
 
-def _ask(it: Site, command: str, *options: str) -> "subprocess.CompletedProcess[str]":
+def _ask(it: Site, command: str, *options: str) -> subprocess.CompletedProcess[str]:
     return _command(it, command, "--run-dir", str(it.daemon.run_dir), *options)
 
 

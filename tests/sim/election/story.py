@@ -32,7 +32,7 @@ class Outcome(NamedTuple):
     served: list
     """When clients came, and the name of the director that served each, or None."""
     takeovers: list
-    site: "Site"
+    site: Site
 
     @property
     def recovery(self):

@@ -56,7 +56,7 @@ class Site:
         self,
         kernel: FakeIpvs,
         folder: Path,
-        role: type[DirectorRole] | type[DryRun] = DirectorRole,
+        role: type[DirectorRole | DryRun] = DirectorRole,
         *,
         forwarding: bool = False,
     ) -> None:
@@ -152,7 +152,7 @@ class Site:
 async def site(
     kernel: FakeIpvs,
     folder: Path,
-    role: type[DirectorRole] | type[DryRun] = DirectorRole,
+    role: type[DirectorRole | DryRun] = DirectorRole,
     *,
     forwarding: bool = False,
 ) -> AsyncIterator[Site]:

@@ -43,7 +43,7 @@ virtual_server 198.51.100.1 80 {
 """
 
 
-def messages(sock: socket.socket) -> "list[Apply | Stop]":
+def messages(sock: socket.socket) -> list[Apply | Stop]:
     """Block for one message; an empty list is the end.
 
     A reload finds that nothing is served, and a stop that one address was announced.

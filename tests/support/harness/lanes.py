@@ -214,7 +214,7 @@ class Relay:
     @pytest.hookimpl(wrapper=True, trylast=True)
     def pytest_runtest_teardown(
         self, item: pytest.Item, nextitem: pytest.Item | None
-    ) -> Generator[None, None, None]:
+    ) -> Generator[None]:
         """Find what the file has left open while its last test can still fail for it."""
         yield
         if nextitem is None:

@@ -222,7 +222,7 @@ class FakeIpvs:
             return 0
         return _put(held.destinations, destination.key, destination, add=True)
 
-    def socket(self) -> "FakeSocket":
+    def socket(self) -> FakeSocket:
         """Return a socket to this kernel."""
         return FakeSocket(self)
 

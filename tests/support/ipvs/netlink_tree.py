@@ -26,7 +26,7 @@ class Attribute:
     """One attribute; *kind* keeps the flag bits of the type."""
 
     kind: int
-    value: "bytes | tuple[Attribute, ...]"
+    value: bytes | tuple[Attribute, ...]
 
 
 Attributes: TypeAlias = tuple[Attribute, ...]

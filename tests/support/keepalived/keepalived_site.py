@@ -21,7 +21,7 @@ class KeepalivedSite:
     lab: Laboratory
     folder: Path
     file: Path
-    process: "subprocess.Popen[str]"
+    process: subprocess.Popen[str]
 
     def table(self) -> str:
         """Return the IPVS table, as text."""

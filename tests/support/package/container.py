@@ -82,7 +82,7 @@ class Container:
             with contextlib.suppress(OSError):
                 folder.rmdir()
 
-    def run(self, *argv: str, check: bool = True) -> "subprocess.CompletedProcess[str]":
+    def run(self, *argv: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Run a command in the booted machine."""
         inside = ["nsenter", f"--target={self._init}", "-m", "-p", "-n", "-u", "-i", "-C"]
         return self._run([*inside, *argv], check, {})
@@ -106,7 +106,7 @@ class Container:
 
     def _run(
         self, argv: Sequence[str], check: bool, environment: dict[str, str]
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(
             argv, check=False, capture_output=True, text=True, timeout=600,
             stdin=subprocess.DEVNULL, env={"PATH": PATH, "LANG": "C.UTF-8", **environment},

@@ -79,7 +79,7 @@ class Machine(Container):
         shutil.rmtree(self._folder)
 
     @contextlib.contextmanager
-    def copy(self) -> Iterator["Machine"]:
+    def copy(self) -> Iterator[Machine]:
         """Yield a machine that begins with the present files of this one."""
         other = Machine(self._release)
         subprocess.run(["cp", "-a", self.root, other.root], check=True)
@@ -89,7 +89,7 @@ class Machine(Container):
 
     def chroot(
         self, *argv: str, check: bool = True, **environment: str
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """Run a command in it without booting it."""
         return self._run(["chroot", str(self.root), *argv], check, environment)
 

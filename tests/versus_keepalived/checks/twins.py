@@ -187,7 +187,7 @@ def module(one: ModuleType) -> list[str]:
     return [sys.executable, "-m", one.__name__]
 
 
-def _end(process: "subprocess.Popen[str]") -> None:
+def _end(process: subprocess.Popen[str]) -> None:
     process.send_signal(signal.SIGTERM)
     process.wait(30)
 

@@ -83,7 +83,7 @@ def flag_of(name: str) -> str:
     return re.sub(r"\W", "_", name.strip('"'))
 
 
-def _read(text: str, file: Path) -> "VrrpConfig | None":
+def _read(text: str, file: Path) -> VrrpConfig | None:
     file.write_text(text)
     around = local_surroundings("host")
     loaded = load(str(file), LocalFiles(), around, allow_empty=True, compat=True)
@@ -117,7 +117,7 @@ def public_case(path: Path, folder: Path) -> PublicCase | None:
     return case
 
 
-def _connect(case: PublicCase, one: "VrrpInstance") -> dict[str, str]:
+def _connect(case: PublicCase, one: VrrpInstance) -> dict[str, str]:
     """Note the interfaces of an instance with their addresses; return its own one and a peer's."""
     swapped = {}
     names = [one.interface, *(held.dev for held in one.held), *(r.dev for r in one.virtual_routes)]

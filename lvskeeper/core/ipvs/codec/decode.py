@@ -286,7 +286,7 @@ def read_destination(data: bytes, start: int, end: int, family: Family) -> Desti
     return _destination(fields, family)
 
 
-def _destination(fields: "dict[int, bytes | int]", family: Family) -> Destination:
+def _destination(fields: dict[int, bytes | int], family: Family) -> Destination:
     address, port = fields[1], fields[2]
     assert isinstance(address, bytes)
     assert isinstance(port, bytes)

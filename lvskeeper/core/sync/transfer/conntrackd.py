@@ -101,7 +101,7 @@ class Paths(Struct, frozen=True):
     socket: str
 
     @property
-    def for_file(self) -> "Paths":
+    def for_file(self) -> Paths:
         """The paths for conntrackd.conf, which has no quoting; conntrackd runs in their folder."""
         if takes_path(self.lock) and takes_path(self.socket):
             return self

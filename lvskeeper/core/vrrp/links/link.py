@@ -119,7 +119,7 @@ class Link:
             return self.gateway.answered
         return self.any.answered
 
-    def inherit(self, before: "Link") -> None:
+    def inherit(self, before: Link) -> None:
         """Keep what is known of the neighbours from the link *before* its carrier changed."""
         self.known, self.named, self.networks = before.known, before.named, before.networks
         self.gateway_answers, self.was_shared = before.gateway_answers, before.was_shared

@@ -52,7 +52,7 @@ class Timing(NamedTuple):
     """Unanswered probes after which a link has failed."""
 
     @classmethod
-    def of(cls, specs: Collection[InstanceSpec]) -> "Timing":
+    def of(cls, specs: Collection[InstanceSpec]) -> Timing:
         """Return the timing that the fastest of *specs* needs."""
         interval = min([MAX_INTERVAL, *(max(spec.interval / 4, MIN_INTERVAL) for spec in specs)])
         bfd = [spec.fast_failover.interval / 2 for spec in specs if spec.fast_failover]

@@ -35,7 +35,7 @@ class BfdSuspicion(NamedTuple):
     priority: int = 0
     """The priority of the suspected router."""
 
-    def suspect(self, master: Claim, taken: float, interval: float) -> "BfdSuspicion":
+    def suspect(self, master: Claim, taken: float, interval: float) -> BfdSuspicion:
         """Suspect *master*, which sends an advert each *interval* if it is alive.
 
         At the time *taken*, the backup takes over.
@@ -49,7 +49,7 @@ class BfdSuspicion(NamedTuple):
             return priority
         return max(LOWEST, min(priority, self.priority - 1))
 
-    def after_advert(self, now: float) -> "BfdSuspicion":
+    def after_advert(self, now: float) -> BfdSuspicion:
         """End the suspicion; if the router proved to be alive in time, begin a pause."""
         if now > self.until:
             return self._replace(address=NO_ADDRESS)

@@ -206,7 +206,7 @@ class Instance:
         )
 
     @classmethod
-    def resume(cls, saved: Checkpoint, tracking: TrackingResult) -> "Instance":
+    def resume(cls, saved: Checkpoint, tracking: TrackingResult) -> Instance:
         """Return an instance restored from a checkpoint."""
         made = cls(saved.spec, grouped=saved.grouped, tracking=tracking, joining=saved.joining)
         state = made._state

@@ -172,7 +172,7 @@ class Router:
         )
 
     @classmethod
-    def resume(cls, start: Start) -> "Router":
+    def resume(cls, start: Start) -> Router:
         """Return a router restored from *start*."""
         groups = [group for group, _ in start.groups]
         made = cls(

@@ -53,7 +53,7 @@ class Services(Struct, frozen=True, array_like=True):
     """Why it may lose connections, or does not know its virtual servers."""
 
     @classmethod
-    def of(cls, names: Collection[str], problem: str = "") -> "Services":
+    def of(cls, names: Collection[str], problem: str = "") -> Services:
         """Return the summary of the virtual servers *names*."""
         checksum = crc32("\n".join(sorted(names)).encode())
         numbers = tuple(map(number_of, names)) if len(names) <= MAX_LISTED else None

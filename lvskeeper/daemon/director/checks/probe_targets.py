@@ -41,7 +41,7 @@ class Target(msgspec.Struct, eq=False):
     members: list[Member]
     age: int
     """Number of the last reload that contains it."""
-    probe: "Probe | None" = None
+    probe: Probe | None = None
     """The running probe."""
 
 

@@ -112,7 +112,7 @@ class Firewalls(Component):
         self._spec = spec
 
     async def _examine(
-        self, spec: DirectorSpec, tables: "tuple[FirewallTable, ...]"
+        self, spec: DirectorSpec, tables: tuple[FirewallTable, ...]
     ) -> tuple[BlockingRule, ...]:
         if not tables:
             self._tracked = _is_tracked()

@@ -335,7 +335,7 @@ class Overrides:
         order: Order,
         virtual: VirtualServerSpec | None,
         now: float,
-        kernel: "_Kernel | None" = None,
+        kernel: _Kernel | None = None,
     ) -> OverrideView:
         servers = [subject.server] if subject.server else []
         if virtual is not None and not servers:
@@ -388,7 +388,7 @@ class Overrides:
             return None
         return round(least, 1)
 
-    def _service_of(self, virtual: VirtualServerSpec, kernel: "_Kernel") -> Service:
+    def _service_of(self, virtual: VirtualServerSpec, kernel: _Kernel) -> Service:
         """Return how *kernel* handles the remaining connections of drained servers of *virtual*."""
         of_udp = all(key.protocol is Protocol.UDP for key in virtual.keys)
         nodest = kernel.nodest if of_udp else None

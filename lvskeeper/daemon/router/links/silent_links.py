@@ -48,7 +48,7 @@ class SilentLinks(Component):
         """The members of sync groups that lacked adverts at the last update."""
 
     @property
-    def _watch(self) -> "LinkWatch | None":
+    def _watch(self) -> LinkWatch | None:
         return self._heartbeats.watch if self._heartbeats else None
 
     @override
@@ -114,7 +114,7 @@ class SilentLinks(Component):
                         why = f"{served.spec.name} in its sync group gets adverts from {source}"
                         yield member.key, self._missing_adverts(member.key, why)
 
-    def _of_copies(self, watch: "LinkWatch", now: float) -> Iterator[tuple[object, _Finding]]:
+    def _of_copies(self, watch: LinkWatch, now: float) -> Iterator[tuple[object, _Finding]]:
         for key, instance in self._instances.machines.items():
             node = watch.copies.only_copies(key, instance.master_interval, now)
             if node is not None and (name := watch.spec.names.get(node)):
@@ -129,7 +129,7 @@ class SilentLinks(Component):
             events.VrrpAdvertsBack(name, where),
         )
 
-    def _of_links(self, watch: "LinkWatch", now: float) -> Iterator[tuple[object, _Finding]]:
+    def _of_links(self, watch: LinkWatch, now: float) -> Iterator[tuple[object, _Finding]]:
         for link in watch.links.values():
             for peer in _silent_peers(watch, link, now):
                 name = watch.spec.names[peer.node]
@@ -195,7 +195,7 @@ class SilentLinks(Component):
         return f"no heartbeat comes from {name}, so VRRP alone decides: {cause}"
 
 
-def _silent_peers(watch: "LinkWatch", link: "Link", now: float) -> list["Peer"]:
+def _silent_peers(watch: LinkWatch, link: Link, now: float) -> list[Peer]:
     """Return the peers that echo heartbeats on another link, and not on *link*."""
     return [
         peer
@@ -207,7 +207,7 @@ def _silent_peers(watch: "LinkWatch", link: "Link", now: float) -> list["Peer"]:
     ]
 
 
-def _result(watch: "LinkWatch", link: "Link", peer: "Peer", now: float) -> tuple[str, str]:
+def _result(watch: LinkWatch, link: Link, peer: Peer, now: float) -> tuple[str, str]:
     """Return what the tests of both directors have shown, and where to look for the fault."""
     keys = (unit.members[0] for unit in watch.spec.units if link.name in unit.links)
     rivals = (rival for key in keys for rival in watch.rivals(key, now) if rival.peer is peer)

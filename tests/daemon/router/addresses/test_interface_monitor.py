@@ -59,7 +59,7 @@ class Line:
 
     cut: bool = False
 
-    def open(self) -> "CutSocket":
+    def open(self) -> CutSocket:
         return CutSocket(self)
 
 
