@@ -7,7 +7,7 @@ import argparse
 import socket
 import time
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 import msgspec
 
@@ -30,8 +30,6 @@ STATUSES: Final = {
     "timed_out": ExitStatus.TIMED_OUT,
 }
 """Exit status of a command by the code of the problem; any other code is a bug."""
-
-View = TypeVar("View")
 
 
 def add_run_dir(parser: argparse.ArgumentParser) -> None:
@@ -71,14 +69,14 @@ class Client:
             return _decode(body, Snapshot)
         raise problem_of(body)
 
-    def get(self, path: str, kind: type[View]) -> View:
+    def get[View](self, path: str, kind: type[View]) -> View:
         """Return the answer at *path*."""
         status, body = self.exchange("GET", path)
         if status != 200:
             raise problem_of(body)
         return _decode(body, kind)
 
-    def post(
+    def post[View](
         self, path: str, fields: dict[str, object], kind: type[View], limit: float = REQUEST_TIMEOUT
     ) -> View:
         """Send *fields* to *path*; return the answer."""
@@ -175,7 +173,7 @@ def problem_of(body: bytes) -> OperatorError:
     return OperatorError(problem.message, status=status, hint=problem.hint)
 
 
-def _decode(body: bytes, kind: type[View]) -> View:
+def _decode[View](body: bytes, kind: type[View]) -> View:
     try:
         return msgspec.json.decode(body, type=kind)
     except msgspec.DecodeError as error:

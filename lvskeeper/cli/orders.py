@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from math import inf
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from msgspec.structs import replace
 
@@ -29,8 +29,6 @@ from lvskeeper.observe.views.director import OrderView, OverridesView, OverrideV
 from lvskeeper.observe.views.nodes import ClusterView, DirectorHealth, SharedOrder
 from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import MAX_REASON, format_count
-
-T = TypeVar("T")
 
 RESTART_TIMEOUT: Final = 60.0
 """Seconds that ``--wait`` waits for a daemon or IPVS process that restarts."""
@@ -512,7 +510,7 @@ def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[Sha
     return None if None in found else list(filter(None, found))
 
 
-def _get_with_retry(client: Client, path: str, kind: type[T]) -> T:
+def _get_with_retry[T](client: Client, path: str, kind: type[T]) -> T:
     """Return the answer, also from a restarted daemon; raise after :data:`RESTART_TIMEOUT`."""
     until = time.monotonic() + RESTART_TIMEOUT
     reported = False

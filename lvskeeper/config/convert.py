@@ -80,10 +80,7 @@ def convert(
     sources = _sources(directives)
     _move_key_files(directives, posixpath.dirname(path))
     _rename_lists(directives, dpvs=dpvs_names)
-    if form == "yaml":
-        text = write_yaml(directives, remarks)
-    else:
-        text = write_text(directives, remarks)
+    text = write_yaml(directives, remarks) if form == "yaml" else write_text(directives, remarks)
     return "".join(f"#{line}\n" for line in _header(path, sources)) + "\n" + text
 
 

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.ipvs.dialect import MAINLINE, Traits
 from lvskeeper.core.ipvs.types import Family
@@ -22,7 +22,7 @@ from lvskeeper.observe.views.director import StateSyncView
 from lvskeeper.sysctl_command import settings_of
 from lvskeeper.units import Address, format_count
 
-Cause: TypeAlias = tuple[ProblemKind, str]
+type Cause = tuple[ProblemKind, str]
 """The kind and the subject of a problem in the daemon's list."""
 
 

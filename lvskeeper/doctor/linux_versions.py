@@ -1,14 +1,14 @@
 """The first version of Linux with each feature, for ``doctor`` and for the manual."""
 
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from lvskeeper.core.ipvs.types import Forward, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec, XdpMode
 from lvskeeper.doctor.findings import Needs
 from lvskeeper.kernel.system.release import is_at_least
 
-UsageTest: TypeAlias = Callable[[Needs], object]
+type UsageTest = Callable[[Needs], object]
 
 OWNED: Final = "owned tables"
 

@@ -13,7 +13,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import IO, Any, Final, TypeVar, final
+from typing import IO, Any, Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.lab import warm
@@ -26,8 +26,6 @@ NETWORK_VARIABLES: Final = ("http_proxy", "https_proxy", "all_proxy", "no_proxy"
 NETLINK_TOOLS: Final = frozenset({"conntrack", "ip", "ipvsadm", "nft"})
 """These tools need no mount namespace, and ``ip netns exec`` would take longer than they do."""
 _numbers = itertools.count(1)
-
-Result = TypeVar("Result")
 
 
 def laboratory_prefix() -> str:
@@ -77,7 +75,7 @@ def delete(names: Iterable[str]) -> None:
         run_ip("-force", batch=[f"netns delete {name}" for name in there.values()])
 
 
-def inside(name: str, work: Callable[[], Result]) -> Result:
+def inside[Result](name: str, work: Callable[[], Result]) -> Result:
     """Run *work* in the namespace *name*; return its result or raise its exception.
 
     A separate thread enters the namespace and ends there, so no process is needed. A socket stays

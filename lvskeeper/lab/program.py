@@ -4,11 +4,9 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from lvskeeper.lab.netns import Namespace
-
-Value = TypeVar("Value")
 
 
 @final
@@ -51,7 +49,7 @@ class Program:
                 self._process.kill()
         self._reader.join(self._timeout)
 
-    def wait_for(
+    def wait_for[Value](
         self, poll: Callable[[], Value], wanted: Callable[[Value], bool], timeout: float
     ) -> Value:
         """Return the result of *poll* as soon as *wanted* accepts it.

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import Final, Self, TypeAlias, final
+from typing import Final, Self, final
 
 from lvskeeper.kernel.system.sockets import SO_TIMESTAMPNS, attach_filter, read_time_stamp
 from lvskeeper.lab.netns import Namespace, inside
@@ -55,7 +55,7 @@ class Announced:
     mac: str
 
 
-Seen: TypeAlias = Advert | Announced
+type Seen = Advert | Announced
 _ADVERT: Final = 1
 """The type of an advert; lvskeeper's other messages have the same IP protocol."""
 

@@ -5,7 +5,7 @@ import os
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
 from functools import partial
 from types import MappingProxyType
-from typing import Final, Generic, TypeAlias, TypeVar, assert_never, final
+from typing import Final, assert_never, final
 
 from msgspec.structs import replace
 
@@ -41,15 +41,13 @@ MAX_SOCKETS: Final = MAX_PROBES + MAX_KEPT
 CANCEL_DELAY: Final = 1.0
 """Seconds. A task that exceeds its own timeout by more than this is cancelled as stuck."""
 
-Id = TypeVar("Id", bound=Hashable)
 
-
-Prober: TypeAlias = Callable[[CheckSpec], Awaitable[ProbeResult]]
+type Prober = Callable[[CheckSpec], Awaitable[ProbeResult]]
 """Makes one probe; cancelling it ends the probe."""
 
 
 @final
-class ProbeRunner(Generic[Id]):
+class ProbeRunner[Id: Hashable]:
     """Starts probes and passes each result to *on_result*, on the event loop, exactly once.
 
     A cancelled probe has no result. Any unexpected error in a probe becomes a result with

@@ -4,7 +4,7 @@ import asyncio
 import errno
 from collections.abc import Callable, Sequence
 from itertools import count
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from lvskeeper.core.health.causes import Cause, Diagnosis
 from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult
@@ -35,7 +35,7 @@ class ServiceVerdict(NamedTuple):
     diagnosis: Diagnosis | None = None
 
 
-OnVerdict: TypeAlias = Callable[[ServiceVerdict], None]
+type OnVerdict = Callable[[ServiceVerdict], None]
 
 
 @final

@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.certificate import not_after
@@ -20,9 +20,9 @@ lazy from lvskeeper.probes.protocol import ProbeProtocol
 RENEW_INTERVAL: Final = 2.0
 """Seconds between two looks at the files of the contexts."""
 
-ContextFiles: TypeAlias = RenewedFiles[ssl.SSLContext]
-OnUnusable: TypeAlias = Callable[[list[str]], None]
-GetContext: TypeAlias = Callable[[], ssl.SSLContext]
+type ContextFiles = RenewedFiles[ssl.SSLContext]
+type OnUnusable = Callable[[list[str]], None]
+type GetContext = Callable[[], ssl.SSLContext]
 """Returns a context; raises :class:`ProbeError` with ``INTERNAL`` if a file is invalid."""
 
 _VERSIONS: Final = {

@@ -10,10 +10,8 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeVar, final
+from typing import Final, final
 
-T = TypeVar("T")
-R = TypeVar("R")
 TICKS = os.sysconf("SC_CLK_TCK")
 
 CONSOLE: Final = "BENCH_CONSOLE"
@@ -149,7 +147,7 @@ def cpu_of(argv: Sequence[str], *, stdin: bytes = b"", statuses: Sequence[int] =
     return used.ru_utime + used.ru_stime
 
 
-def at_once(work: Callable[[T], R], items: Sequence[T]) -> list[R]:
+def at_once[T, R](work: Callable[[T], R], items: Sequence[T]) -> list[R]:
     """Return the result of *work* for each of *items*, all begun at the same time."""
     with ThreadPoolExecutor(len(items)) as threads:
         return list(threads.map(work, items))

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 
@@ -11,7 +11,7 @@ NO_EFFECT: Final = "accepted without effect"
 STRAY: Final = "stray arguments"
 """The key in :data:`Given` for the words that are no options."""
 
-Given: TypeAlias = dict[str, str]
+type Given = dict[str, str]
 """The values of the options by their long names; empty for an option without one."""
 
 

@@ -8,7 +8,6 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 lazy from collections.abc import Sequence
-lazy from typing import TypeAlias
 
 from msgspec.structs import asdict
 lazy import msgspec
@@ -47,7 +46,7 @@ lazy from lvskeeper.kernel.ipvs.client import IpvsClient
 lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
 lazy from lvskeeper.observe.views.router import InstanceView
 
-Specs: TypeAlias = tuple[DirectorSpec, RouterSpec | None, Namespaces, BfdSpec | None]
+type Specs = tuple[DirectorSpec, RouterSpec | None, Namespaces, BfdSpec | None]
 """The specs that a file gives to the roles, and its network namespaces."""
 
 

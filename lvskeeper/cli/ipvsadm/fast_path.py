@@ -1,7 +1,7 @@
 """Adds the traffic of ``fast_path`` to the counters that ``lvskeeper ipvs`` shows."""
 
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.ipvs.codec.decode_rows import Row
 from lvskeeper.core.ipvs.fast_traffic import Tally
@@ -10,7 +10,7 @@ from lvskeeper.core.ipvsadm.request import Key
 from lvskeeper.core.ipvsadm.table import Service
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies
 
-Tallies: TypeAlias = dict[tuple[Key, Row | None], Tally]
+type Tallies = dict[tuple[Key, Row | None], Tally]
 """By service, and by the address and port of a real server as its row has them."""
 
 _COUNTERS: Final = 10

@@ -4,7 +4,7 @@ import re
 import shlex
 from collections.abc import Iterator, Sequence
 from itertools import islice
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.config.builder.blocks import BlockReader
 from lvskeeper.config.diagnostics.codes import Code
@@ -38,7 +38,7 @@ _JOIN: Final = "Join networks. A range counts as all the networks that it consis
 _NUMERIC: Final = re.compile(r"\d+\.|[0-9A-Fa-f]*:")
 
 
-Groups: TypeAlias = dict[tuple[str, str], list[Directive]]
+type Groups = dict[tuple[str, str], list[Directive]]
 """The blocks by their keyword and name; blocks with the same name add up."""
 
 

@@ -1,7 +1,7 @@
 """Read blocks according to the keyword table, and collect their errors."""
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.config.builder.compat import OPTIONAL
 from lvskeeper.config.builder.findings import FindingCollector
@@ -14,7 +14,7 @@ from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.readers import FALSE, TRUE
 from lvskeeper.config.values.value_error import BadValueError
 
-RegexCompiler: TypeAlias = Callable[[str, tuple[str, ...]], object]
+type RegexCompiler = Callable[[str, tuple[str, ...]], object]
 """Compiles a pattern with its options. Raises ``ValueError`` with the reason if it is invalid."""
 
 

@@ -1,7 +1,7 @@
 """``--compat keepalived``: correct a model in the same way as keepalived."""
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -9,8 +9,6 @@ from lvskeeper.config.model.checks import AnyCheck, Connected, SmtpCheck
 from lvskeeper.config.model.config import Config, GroupMember, RealServer, VirtualServer
 from lvskeeper.units import Address
 lazy from lvskeeper.config.builder.compat_repair_vrrp import mend_vrrp
-
-_Connected = TypeVar("_Connected", bound=Connected)
 
 
 def mend(config: Config) -> Config:
@@ -42,7 +40,7 @@ def _served(server: VirtualServer, groups: Mapping[str, tuple[GroupMember, ...]]
 def _checked(server: RealServer) -> RealServer:
     """Return *server* without an lthreshold above uthreshold, or a bindto of the wrong family."""
 
-    def fitting(check: _Connected, outer: Address) -> _Connected:
+    def fitting[C: Connected](check: C, outer: Address) -> C:
         source = check.bindto
         if source is None or len(source) == len(check.connect_ip or outer):
             return check

@@ -1,7 +1,7 @@
 """``--compat keepalived``: correct the VRRP part of a model in the same way as keepalived."""
 
 import math
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -9,8 +9,6 @@ from lvskeeper.config.model.vrrp import MULTICAST_BIT, SyncGroup, Tracked, Vmac,
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.model.vrrp_resolve import version_of
 from lvskeeper.core.vrrp.wire.packet import MAX_CENTISECONDS
-
-_Tracker = TypeVar("_Tracker", VrrpInstance, SyncGroup)
 
 
 def mend_vrrp(vrrp: VrrpConfig) -> VrrpConfig:
@@ -101,7 +99,9 @@ def _instance(instance: VrrpInstance, settings: VrrpGlobals) -> VrrpInstance:
     )
 
 
-def _tracking(tracker: _Tracker, known: dict[str, set[str]]) -> _Tracker:
+def _tracking[Tracker: (VrrpInstance, SyncGroup)](
+    tracker: Tracker, known: dict[str, set[str]]
+) -> Tracker:
     update: dict[str, tuple[Tracked, ...]] = {
         block: tuple(entry for entry in getattr(tracker, block) if entry.name in names)
         for block, names in known.items()

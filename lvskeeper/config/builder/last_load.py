@@ -4,13 +4,13 @@ A reload reads, validates and checks only the others: blocks with changed words,
 finding, because its place in the file may have changed.
 """
 
-from typing import TypeAlias, final
+from typing import final
 
 from msgspec import Struct
 
 from lvskeeper.config.model.config import VirtualServer
 
-Words: TypeAlias = tuple[object, ...]
+type Words = tuple[object, ...]
 """All words of a block, and how they were read."""
 
 

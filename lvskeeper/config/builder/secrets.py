@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from difflib import get_close_matches
 from functools import cache, lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -73,7 +73,7 @@ MAX_FOLDED: Final = 50
 """Highest number of lines of a block or YAML value that are examined."""
 
 
-_Hidden: TypeAlias = dict[tuple[int, int, str], tuple[str, set[str]]]
+type _Hidden = dict[tuple[int, int, str], tuple[str, set[str]]]
 """Results of :func:`_hide` by file and line: a long line may have a thousand diagnostics."""
 
 

@@ -1,7 +1,7 @@
 """A virtual server with its members, forwarding methods and places in the file."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -17,7 +17,7 @@ from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.units import Address
 
 _LOOPBACK6: Final = bytes(15) + b"\1"
-Placed: TypeAlias = tuple[RealServer, Directive]
+type Placed = tuple[RealServer, Directive]
 """A real server and its place in the file."""
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from functools import partial
-from typing import Annotated, Self, TypeAlias, TypeVar
+from typing import Annotated, Self
 
 from msgspec import convert
 from pydantic import (
@@ -18,12 +18,8 @@ from pydantic_core import InitErrorDetails, PydanticCustomError
 from lvskeeper.config.model import base
 from lvskeeper.config.model.rules import Broken, Refusal
 
-_B = TypeVar("_B", bound="Block")
-
-Command: TypeAlias = Annotated[base.Command, PlainValidator(partial(convert, type=base.Command))]
-ScriptUser: TypeAlias = Annotated[
-    base.ScriptUser, PlainValidator(partial(convert, type=base.ScriptUser))
-]
+type Command = Annotated[base.Command, PlainValidator(partial(convert, type=base.Command))]
+type ScriptUser = Annotated[base.ScriptUser, PlainValidator(partial(convert, type=base.ScriptUser))]
 
 
 class Block(BaseModel):
@@ -62,7 +58,7 @@ class Ruled(Block):
         return self
 
 
-def validated(block: type[_B], values: Mapping[str, object]) -> tuple[_B, list[Refusal]]:
+def validated[B: "Block"](block: type[B], values: Mapping[str, object]) -> tuple[B, list[Refusal]]:
     """Return *values* as a *block*, and its broken rules. With any, the block is incomplete.
 
     Raises ``ValidationError`` for a value with the wrong type, which is a bug in a reader.

@@ -1,7 +1,7 @@
 """The checks of a real server as validated values."""
 
 from collections.abc import Collection
-from typing import ClassVar, Final, Literal, TypeAlias, final, get_args
+from typing import ClassVar, Final, Literal, final, get_args
 
 from lvskeeper.config.model.base import Command, Model, ScriptUser
 from lvskeeper.units import Address
@@ -217,7 +217,7 @@ class AgentCheck(Connected, frozen=True):
     """Hexadecimal digits."""
 
 
-AnyCheck: TypeAlias = (
+type AnyCheck = (
     TcpCheck
     | HttpGet
     | SslGet
@@ -231,7 +231,9 @@ AnyCheck: TypeAlias = (
     | AgentCheck
 )
 
-CHECKS: Final[dict[str, type[AnyCheck]]] = {model.kind: model for model in get_args(AnyCheck)}
+CHECKS: Final[dict[str, type[AnyCheck]]] = {
+    model.kind: model for model in get_args(AnyCheck.__value__)
+}
 """The model of each kind of check."""
 
 

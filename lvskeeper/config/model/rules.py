@@ -4,7 +4,7 @@ A model names each broken rule with its diagnostic code, field and message.
 :mod:`lvskeeper.config.lint.model_rules` finds the place in the file.
 """
 
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 FAMILIES: Final = {4: "IPv4", 16: "IPv6"}
 """Name of an address family, by the length of its addresses."""
@@ -30,5 +30,5 @@ class Broken(NamedTuple):
     """Whether a warning is enough, because ``compat_repair`` corrects the model."""
 
 
-Refusal: TypeAlias = tuple[tuple[str | int, ...], Broken]
+type Refusal = tuple[tuple[str | int, ...], Broken]
 """Path in the model, and the broken rule."""

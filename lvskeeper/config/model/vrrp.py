@@ -5,7 +5,7 @@ other.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import Annotated, Final, Literal, TypeAlias, final
+from typing import Annotated, Final, Literal, final
 
 from pydantic import Field, PlainValidator
 
@@ -18,7 +18,7 @@ from lvskeeper.units import NO_ADDRESS, Address, format_address
 MULTICAST_BIT: Final = 1
 """This bit in the first byte marks a multicast MAC address."""
 
-Version: TypeAlias = Literal[2, 3]
+type Version = Literal[2, 3]
 
 
 @final

@@ -1,5 +1,7 @@
 """The settings for VRRP, mails and processes in ``global_defs``, and the blocks of VRRP."""
 
+# ruff: noqa: UP037 - a Struct resolves names without quotes at once, and these need pydantic
+
 from typing import Literal, final
 
 from msgspec import field
@@ -131,20 +133,20 @@ class VrrpConfig(Model, frozen=True):
     """All VRRP settings."""
 
     globals: VrrpGlobals = field(default_factory=VrrpGlobals)
-    instances: tuple[VrrpInstance, ...] = ()
-    groups: tuple[SyncGroup, ...] = ()
-    scripts: tuple[VrrpScript, ...] = ()
-    checks: tuple[VrrpCheck, ...] = ()
-    resources: tuple[VrrpResource, ...] = ()
-    processes: tuple[TrackProcess, ...] = ()
-    files: tuple[TrackFile, ...] = ()
-    bfd_instances: tuple[BfdInstance, ...] = ()
-    track_groups: tuple[TrackGroup, ...] = ()
-    garp_groups: tuple[GarpGroup, ...] = ()
-    link_delays: tuple[LinkDelay, ...] = ()
-    static_ipaddress: tuple[AddressEntry, ...] = ()
-    static_routes: tuple[RouteEntry, ...] = ()
-    static_rules: tuple[RuleEntry, ...] = ()
+    instances: tuple["VrrpInstance", ...] = ()
+    groups: tuple["SyncGroup", ...] = ()
+    scripts: tuple["VrrpScript", ...] = ()
+    checks: tuple["VrrpCheck", ...] = ()
+    resources: tuple["VrrpResource", ...] = ()
+    processes: tuple["TrackProcess", ...] = ()
+    files: tuple["TrackFile", ...] = ()
+    bfd_instances: tuple["BfdInstance", ...] = ()
+    track_groups: tuple["TrackGroup", ...] = ()
+    garp_groups: tuple["GarpGroup", ...] = ()
+    link_delays: tuple["LinkDelay", ...] = ()
+    static_ipaddress: tuple["AddressEntry", ...] = ()
+    static_routes: tuple["RouteEntry", ...] = ()
+    static_rules: tuple["RuleEntry", ...] = ()
 
     @property
     def idle(self) -> bool:

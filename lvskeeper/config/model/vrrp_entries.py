@@ -4,15 +4,15 @@ Field names are the words of the entries. Names of tables, scopes and protocols 
 :mod:`lvskeeper.daemon.compile.vrrp_entries` applies defaults that depend on other words.
 """
 
-from typing import Literal, TypeAlias, final
+from typing import Literal, final
 
 from lvskeeper.config.model.block import Block
 from lvskeeper.units import NO_ADDRESS, Address
 
-RouteType: TypeAlias = Literal[
+type RouteType = Literal[
     "unicast", "local", "broadcast", "multicast", "blackhole", "unreachable", "prohibit", "throw"
 ]
-RuleType: TypeAlias = Literal["table", "blackhole", "unreachable", "prohibit"]
+type RuleType = Literal["table", "blackhole", "unreachable", "prohibit"]
 
 
 @final

@@ -1,6 +1,6 @@
 """Apply the effects of VRRP keywords on each other, in the same way as keepalived."""
 
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -11,8 +11,6 @@ from lvskeeper.core.vrrp.machine.timers import DEFAULT_PRIORITY, OWNER
 from lvskeeper.core.vrrp.wire.auth_hmac import TRAILER_SIZE
 from lvskeeper.core.vrrp.wire.packet import HEADER_SIZE, MAX_ADDRESSES
 from lvskeeper.units import Address
-
-T = TypeVar("T")
 
 PASSWORD_SIZE: Final = 8
 """Maximum number of bytes of a password that are used."""
@@ -58,7 +56,7 @@ class Announcing(Struct, frozen=True):
     lower_delay: float
 
 
-def first(*given: T | None, default: T) -> T:
+def first[T](*given: T | None, default: T) -> T:
     """Return the first value that is not ``None``, from the innermost block outwards."""
     for value in given:
         if value is not None:

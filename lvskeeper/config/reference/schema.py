@@ -5,7 +5,7 @@ boolean. The schema accepts both. ``lvskeeper check`` finds more errors than a s
 """
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.config.keywords.keyword import Keyword, Status
 from lvskeeper.config.keywords.table import BLOCKS, ENTRY_BLOCKS, ROOT, SAME
@@ -15,8 +15,8 @@ from lvskeeper.config.values.readers import FALSE, TRUE
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.value_type import Kind, ValueType
 
-Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | None"
-Schema: TypeAlias = dict[str, Json]
+type Json = dict[str, Json] | list[Json] | str | int | float | bool | None
+type Schema = dict[str, Json]
 
 DRAFT: Final = "https://json-schema.org/draft/2020-12/schema"
 

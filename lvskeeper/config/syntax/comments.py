@@ -13,8 +13,8 @@ from msgspec import Struct
 lazy import yaml
 
 from lvskeeper.config.diagnostics.source import Source
+from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.lexer import comment_start
-lazy from lvskeeper.config.syntax.directive import Directive
 lazy from lvskeeper.config.syntax.yaml_source import with_plain_blanks
 
 MADE: Final = " Made by lvskeeper convert"

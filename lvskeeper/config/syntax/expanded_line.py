@@ -3,17 +3,17 @@
 import re
 from bisect import bisect_right
 from operator import itemgetter
-from typing import Final, TypeAlias, final
+from typing import Final, final
 lazy from collections.abc import Sequence
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from lvskeeper.config.syntax.definition import Definition
 from lvskeeper.config.syntax.lexer import comment_start
 from lvskeeper.config.values.pattern import pattern
-lazy from lvskeeper.config.syntax.definition import Definition
 
-Spot: TypeAlias = tuple[int, int, int]
+type Spot = tuple[int, int, int]
 """Start of a part in the text, its original column, and its original length.
 
 The length is 0 for original text: there, each character has its own column.

@@ -8,7 +8,7 @@ reload without it would remove services. ``includer`` allows a missing file.
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
@@ -28,7 +28,7 @@ _WILD: Final = frozenset({"includew", "includea"})
 _BRACES: Final = frozenset({"includeb", "includea"})
 
 
-Branches: TypeAlias = list[tuple[str, Sequence[str]]]
+type Branches = list[tuple[str, Sequence[str]]]
 """The patterns that the braces of a pattern produce, with the files of each."""
 _WILDCARD: Final = re.compile(r"[*?[]")
 

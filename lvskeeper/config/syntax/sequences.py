@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import Iterable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.config.values.pattern import pattern
 
-Rounds: TypeAlias = tuple[tuple[str, ...], Iterable[tuple[str, ...]]]
+type Rounds = tuple[tuple[str, ...], Iterable[tuple[str, ...]]]
 """The names, and for each repetition a value for every name."""
 
 _SEQUENCE: Final = pattern(r"~SEQ(?P<hex>x?)\((?P<words>[^()]*)\)")

@@ -9,7 +9,7 @@ a list under their plural name. See docs/reference/configuration.md.
 """
 
 import re
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import yaml
 
@@ -23,7 +23,7 @@ from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.syntax.include import INCLUDES
 from lvskeeper.config.syntax.tree_parser import TreeParser
 
-Mark: TypeAlias = tuple[int, int, int]
+type Mark = tuple[int, int, int]
 
 PLURALS: Final = {
     "virtual_servers": "virtual_server",

@@ -5,7 +5,7 @@ other names must be written as numbers.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 lazy from difflib import get_close_matches
 
 from msgspec import Struct
@@ -16,7 +16,7 @@ from lvskeeper.config.values.readers import one_of
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.units import Address, format_address
 
-WordReader: TypeAlias = Callable[[str, int], object]
+type WordReader = Callable[[str, int], object]
 """Converts a word to a value; the second argument is the index of the word."""
 
 MAX_U32: Final = 2**32 - 1

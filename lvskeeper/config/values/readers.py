@@ -11,7 +11,7 @@ import re
 from collections.abc import Sequence
 from functools import partial
 from ipaddress import IPv4Address
-from typing import Final, TypeAlias
+from typing import Final
 lazy from difflib import get_close_matches
 
 from lvskeeper.config.values import value_type
@@ -32,7 +32,7 @@ from lvskeeper.config.values.value_type import Kind, open_ended, typed, whole
 from lvskeeper.core.ipvs.types import SCHEDULERS
 from lvskeeper.units import CONTROL, Address
 
-Reader: TypeAlias = value_type.Reader
+type Reader = value_type.Reader
 
 MAX_NAME: Final = 1024
 """Bytes. A name must fit with other text into the 4096 bytes of an atomic write to a FIFO."""

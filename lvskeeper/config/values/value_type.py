@@ -2,15 +2,13 @@
 
 from collections.abc import Callable, Sequence
 from enum import Enum
-from typing import Final, TypeAlias, TypeVar, final
+from typing import Final, final
 from weakref import WeakKeyDictionary, WeakSet
 
 from msgspec import Struct
 
-Reader: TypeAlias = Callable[[Sequence[str]], object]
+type Reader = Callable[[Sequence[str]], object]
 """Converts the words of a directive, with the keyword first, to a value; see :mod:`.values`."""
-
-_R = TypeVar("_R", bound=Reader)
 
 
 @final
@@ -45,30 +43,32 @@ _TYPES: Final[WeakKeyDictionary[Reader, ValueType]] = WeakKeyDictionary()
 _OPEN_ENDED: Final[WeakSet[Reader]] = WeakSet()
 
 
-def typed(
+def typed[R: Reader](
     kind: Kind,
     *,
     low: float | None = None,
     high: float | None = None,
     choices: Sequence[str] = (),
     unit: str = "",
-) -> Callable[[_R], _R]:
+) -> Callable[[R], R]:
     """Return a decorator that registers the type of a reader's values."""
     value_type = ValueType(kind, low, high, tuple(choices), unit)
 
-    def register(reader: _R) -> _R:
+    def register(reader: R) -> R:
         _TYPES[reader] = value_type
         return reader
 
     return register
 
 
-def whole(low: int, high: int, unit: str = "", choices: Sequence[str] = ()) -> Callable[[_R], _R]:
+def whole[R: Reader](
+    low: int, high: int, unit: str = "", choices: Sequence[str] = ()
+) -> Callable[[R], R]:
     """Return a decorator that registers whole numbers from *low* to *high* as the type."""
     return typed(Kind.INTEGER, low=low, high=high, choices=choices, unit=unit)
 
 
-def open_ended(reader: _R) -> _R:
+def open_ended[R: Reader](reader: R) -> R:
     """Mark a reader of a list or of options, which also gets the words beyond the maximum."""
     _OPEN_ENDED.add(reader)
     return reader

@@ -6,7 +6,7 @@ Errors that the kernel would report are reported here, because here the line is 
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import wraps
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.config.values import entry_grammar
 from lvskeeper.config.values.numbers import to_address, to_whole_seconds
@@ -14,7 +14,7 @@ from lvskeeper.config.values.readers import one_of
 from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.units import Address, format_address
 
-_Reader: TypeAlias = Callable[[Sequence[str]], dict[str, object]]
+type _Reader = Callable[[Sequence[str]], dict[str, object]]
 
 MAX_LABEL: Final = 15
 """``IFNAMSIZ`` without the final zero."""

@@ -10,7 +10,7 @@ which the rules count stay as they are.
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -32,7 +32,7 @@ MAX_OPEN: Final = 262_144
 AT_LIMIT_TIMEOUT: Final = 60
 """Seconds for which a client stays at its limit unless the daemon counts again."""
 
-_Map: TypeAlias = tuple[str, list[str]]
+type _Map = tuple[str, list[str]]
 """The type of its keys, and its elements."""
 
 

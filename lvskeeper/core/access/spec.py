@@ -3,7 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from enum import StrEnum
-from typing import Final, NamedTuple, Self, TypeAlias, final
+from typing import Final, NamedTuple, Self, final
 
 from msgspec import Struct
 
@@ -13,7 +13,7 @@ FEW_LENGTHS: Final = 8
 MAX_PIECES: Final = 8192
 """The largest number of networks that splitting one prefix length may produce."""
 
-Network: TypeAlias = tuple[bytes, int]
+type Network = tuple[bytes, int]
 """The packed first address, and the prefix length."""
 
 

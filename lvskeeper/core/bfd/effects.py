@@ -3,7 +3,7 @@
 ``key`` is the discriminator of the session on this side.
 """
 
-from typing import NamedTuple, TypeAlias, final
+from typing import NamedTuple, final
 
 from lvskeeper.core.bfd.packet import State
 
@@ -34,4 +34,4 @@ class Closed(NamedTuple):
     key: int
 
 
-Effect: TypeAlias = Send | Changed | Closed
+type Effect = Send | Changed | Closed

@@ -5,7 +5,7 @@ This side offers neither echo packets nor demand mode. It obeys the demand mode 
 
 from collections.abc import Callable, Sequence
 from math import inf
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.bfd.effects import Changed, Closed, Effect, Send
 from lvskeeper.core.bfd.packet import (
@@ -29,7 +29,7 @@ CLOSE_TIMEOUT: Final = 1.0
 CLOSE_INTERVAL: Final = 0.05
 """Seconds between two packets of a closing session."""
 
-Chance: TypeAlias = Callable[[], float]
+type Chance = Callable[[], float]
 """Returns a random number from 0 to 1."""
 
 

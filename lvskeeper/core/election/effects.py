@@ -1,6 +1,6 @@
 """What the election asks of the router process, besides events for the instances."""
 
-from typing import NamedTuple, TypeAlias, final
+from typing import NamedTuple, final
 
 from lvskeeper.core.vrrp.machine.router import Apply
 from lvskeeper.core.vrrp.types import InstanceKey
@@ -50,6 +50,4 @@ class WaitExpired(NamedTuple):
     lacking: str
 
 
-Effect: TypeAlias = (
-    Apply | SendMessage | NeedServices | ProbeAddress | Recheck | Waits | WaitExpired
-)
+type Effect = Apply | SendMessage | NeedServices | ProbeAddress | Recheck | Waits | WaitExpired

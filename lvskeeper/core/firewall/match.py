@@ -3,16 +3,16 @@
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
-Packet: TypeAlias = Mapping[str, frozenset[str | int]]
+type Packet = Mapping[str, frozenset[str | int]]
 """The possible values of each known field, such as ``ip daddr``, ``th dport`` or ``meta iifname``.
 
 A field that is not in the mapping may have any value. ``headers`` are the headers that the packet
 may have: a rule about another one does not match. Addresses are texts.
 """
 
-Elements: TypeAlias = Mapping[str, Iterable[Any]]
+type Elements = Mapping[str, Iterable[Any]]
 """The elements of the named sets and maps of a table."""
 
 HEADERS: Final = frozenset({"ip", "ip6", "tcp", "udp", "sctp", "icmp", "icmpv6"})

@@ -8,7 +8,7 @@ that a pool is nearly full.
 from collections.abc import Iterable, Iterator, Mapping
 from enum import Enum
 from math import sqrt
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -214,7 +214,7 @@ class ConntrackLost(Struct, frozen=True):
     """TCP connections of FULLNAT services in IPVS."""
 
 
-Turn: TypeAlias = PoolTurned | ConntrackTurned | ConntrackLost
+type Turn = PoolTurned | ConntrackTurned | ConntrackLost
 
 
 @final

@@ -6,7 +6,7 @@ busy site with real clients shows only the first, a single lost client only the 
 """
 
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -53,7 +53,7 @@ class FloodEnded(Struct, frozen=True):
     """Highest rate of SYNs without a handshake between two polls, per second."""
 
 
-FloodNews: TypeAlias = FloodStarted | FloodEnded
+type FloodNews = FloodStarted | FloodEnded
 
 
 @final

@@ -4,7 +4,7 @@ Every map and set is a hash table, so a lookup costs the same with one service o
 """
 
 from enum import Enum
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
@@ -44,7 +44,7 @@ FLOOD_TIMEOUT: Final = 10
 COOKIE_TIMEOUT: Final = 130
 """Seconds in which an ACK may answer a cookie; the kernel accepts it for two minutes."""
 
-References: TypeAlias = tuple[str, ...]
+type References = tuple[str, ...]
 """What identifies a rule in a listing, in order.
 
 The maps and sets that it names (``@port4``), addresses, port ranges, and the statements that act on

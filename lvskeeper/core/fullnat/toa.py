@@ -1,7 +1,7 @@
 """Which connections carry the client's address as a TCP option (TOA), and in which form."""
 
 from collections.abc import Mapping
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct, field
 
@@ -14,7 +14,7 @@ USUAL: Final = 254
 FORK: Final = 253
 """Kind for IPv6 as the FULLNAT kernels have it."""
 
-ServerPlace: TypeAlias = tuple[ServiceKey, Address, int]
+type ServerPlace = tuple[ServiceKey, Address, int]
 """A real server of a virtual service: its address and port."""
 
 

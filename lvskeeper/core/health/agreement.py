@@ -6,7 +6,7 @@ longer difference means that a node cannot reach a server, or has another config
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 DIFFERENCE_DELAY: Final = 120.0
 """Seconds after which a difference is reported.
@@ -17,9 +17,9 @@ after the other.
 SILENT_NODE_TIMEOUT: Final = 300.0
 """Seconds after which a difference with a node that does not answer ends."""
 
-Server: TypeAlias = tuple[str, str]
+type Server = tuple[str, str]
 """Names of a virtual server and of one of its real servers."""
-Views: TypeAlias = tuple[tuple[str, tuple[str, ...]], ...]
+type Views = tuple[tuple[str, tuple[str, ...]], ...]
 """Each value that nodes have, with the names of these nodes."""
 
 _CONFIGURATION: Final = ("", "")

@@ -27,7 +27,7 @@ These rules are lvskeeper's own:
 
 from enum import Enum
 from math import inf
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 
@@ -115,7 +115,7 @@ class CheckSilent(msgspec.Struct, frozen=True):
     seconds: float
 
 
-CheckEffect: TypeAlias = CheckUp | CheckDown | CheckFailed | CheckBroken | CheckHeld
+type CheckEffect = CheckUp | CheckDown | CheckFailed | CheckBroken | CheckHeld
 
 
 @final

@@ -17,9 +17,9 @@ kind of server serves: it stays live with weight 0. The sorry server serves if n
 up either.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from types import MappingProxyType
-from typing import Final, Generic, final
+from typing import Final, final
 
 import msgspec
 
@@ -29,7 +29,6 @@ from lvskeeper.core.health.pool_effects import (
     BackupsRest,
     BackupsServe,
     CheckUnknown,
-    K,
     PoolEffect,
     QuorumGained,
     QuorumLost,
@@ -53,7 +52,7 @@ MAX_WEIGHT: Final = 2**31 - 1
 
 
 @final
-class Share(msgspec.Struct, Generic[K], frozen=True):
+class Share[K: Hashable](msgspec.Struct, frozen=True):
     """One real server's part of the service; *weight* is 0 unless it is *live*."""
 
     key: K
@@ -62,7 +61,7 @@ class Share(msgspec.Struct, Generic[K], frozen=True):
 
 
 @final
-class Serving(msgspec.Struct, Generic[K], frozen=True):
+class Serving[K: Hashable](msgspec.Struct, frozen=True):
     """Which servers serve: all real servers in configured order, and the sorry server.
 
     A server that is not live leaves the table, or stays with weight 0 if it has
@@ -86,7 +85,7 @@ def effective_quorum(spec: QuorumSpec, total: int) -> QuorumSpec:
 
 
 @final
-class Pool(Generic[K]):
+class Pool[K: Hashable]:
     """State of one virtual server. Call :meth:`start` or :meth:`carry` once before any result."""
 
     def __init__(
@@ -263,7 +262,7 @@ class Pool(Generic[K]):
         now = self._quorum_since
         self._adopted = {
             key: weight
-            for key, weight in old._adopted.items()  # noqa: SLF001 - the same class
+            for key, weight in old._adopted.items()
             if key in self._servers
             and any(checker.spec.weighs for checker in self._servers[key].checkers)
         }

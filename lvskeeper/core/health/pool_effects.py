@@ -1,7 +1,7 @@
 """The effects that a pool returns: changes of its servers, its quorum and its backup servers."""
 
 from collections.abc import Hashable
-from typing import Generic, TypeAlias, TypeVar, assert_never, final
+from typing import assert_never, final
 
 import msgspec
 
@@ -15,12 +15,9 @@ from lvskeeper.core.health.checker import (
 )
 from lvskeeper.core.health.spec import CheckSpec, ProbeResult
 
-K = TypeVar("K", bound=Hashable)
-"""The caller's name for a real server."""
-
 
 @final
-class ServerUp(msgspec.Struct, Generic[K], frozen=True):
+class ServerUp[K: Hashable](msgspec.Struct, frozen=True):
     """A real server may serve from now on; without a *result*, a reload has dropped its check."""
 
     key: K
@@ -29,7 +26,7 @@ class ServerUp(msgspec.Struct, Generic[K], frozen=True):
 
 
 @final
-class ServerDown(msgspec.Struct, Generic[K], frozen=True):
+class ServerDown[K: Hashable](msgspec.Struct, frozen=True):
     """A real server must stop serving; *result* is the reason, *attempts* the number of probes."""
 
     key: K
@@ -39,7 +36,7 @@ class ServerDown(msgspec.Struct, Generic[K], frozen=True):
 
 
 @final
-class ProbeFailed(msgspec.Struct, Generic[K], frozen=True):
+class ProbeFailed[K: Hashable](msgspec.Struct, frozen=True):
     """A failure that does not decide yet: number *attempt* of the *attempts* that are needed."""
 
     key: K
@@ -50,7 +47,7 @@ class ProbeFailed(msgspec.Struct, Generic[K], frozen=True):
 
 
 @final
-class ProbeBroken(msgspec.Struct, Generic[K], frozen=True):
+class ProbeBroken[K: Hashable](msgspec.Struct, frozen=True):
     """The director could not probe, so nothing is known about the server."""
 
     key: K
@@ -59,7 +56,7 @@ class ProbeBroken(msgspec.Struct, Generic[K], frozen=True):
 
 
 @final
-class ServerHeld(msgspec.Struct, Generic[K], frozen=True):
+class ServerHeld[K: Hashable](msgspec.Struct, frozen=True):
     """A server would be up, but it flaps: its check must succeed for *seconds* more."""
 
     key: K
@@ -68,7 +65,7 @@ class ServerHeld(msgspec.Struct, Generic[K], frozen=True):
 
 
 @final
-class CheckUnknown(msgspec.Struct, Generic[K], frozen=True):
+class CheckUnknown[K: Hashable](msgspec.Struct, frozen=True):
     """A check had no result for *seconds*; its server stays as it is."""
 
     key: K
@@ -77,7 +74,7 @@ class CheckUnknown(msgspec.Struct, Generic[K], frozen=True):
 
 
 @final
-class WeightChanged(msgspec.Struct, Generic[K], frozen=True):
+class WeightChanged[K: Hashable](msgspec.Struct, frozen=True):
     """A check has given its server another weight."""
 
     key: K
@@ -145,7 +142,7 @@ class BackupsRest(msgspec.Struct, frozen=True):
     up: bool
 
 
-PoolEffect: TypeAlias = (
+type PoolEffect[K: Hashable] = (
     ServerUp[K]
     | ServerDown[K]
     | ProbeFailed[K]
@@ -162,7 +159,7 @@ PoolEffect: TypeAlias = (
 )
 
 
-def server_effect(key: K, spec: CheckSpec, effect: CheckEffect) -> PoolEffect[K]:
+def server_effect[K: Hashable](key: K, spec: CheckSpec, effect: CheckEffect) -> PoolEffect[K]:
     """Return the effect on the server for an effect of its check."""
     match effect:
         case CheckFailed(result=result, attempt=attempt, attempts=attempts):

@@ -1,18 +1,17 @@
 """One real server of a pool: its settings, its state, and its checks across a reload."""
 
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from math import inf
-from typing import Generic, final
+from typing import final
 
 import msgspec
 
 from lvskeeper.core.health.checker import Checker
-from lvskeeper.core.health.pool_effects import K
 from lvskeeper.core.health.spec import CheckSpec
 
 
 @final
-class Server(msgspec.Struct, Generic[K], frozen=True):
+class Server[K: Hashable](msgspec.Struct, frozen=True):
     """A real server of the pool. *key* is the caller's name for it, unique in the pool."""
 
     key: K

@@ -15,7 +15,7 @@ from collections.abc import Hashable, Iterator
 from heapq import heappop, heappush
 from itertools import islice
 from math import ceil, inf
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 from zlib import crc32
 
 from lvskeeper.core.health.spec import CheckSpec
@@ -32,8 +32,6 @@ START_RATE: Final = 1000.0
 OFFSET_STEP: Final = 0.7548776662466927
 PHASE_STEP: Final = 0.5698402909980532
 """The fractional parts of the multiples of both steps fill a square evenly (Roberts' R2)."""
-
-Id = TypeVar("Id", bound=Hashable)
 
 
 def fraction(text: str) -> float:
@@ -74,7 +72,7 @@ def start_span(count: int, delay_loop: float) -> float:
 
 
 @final
-class Wheel(Generic[Id]):
+class Wheel[Id: Hashable]:
     """A timetable in ticks; it contains each id at most once, until it is due.
 
     Items due within the same tick are returned together at its end, so that one turn of the event

@@ -3,14 +3,12 @@
 from collections import deque
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from math import ceil
-from typing import Final, Generic, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
 from lvskeeper.core.health.pool import Serving, Share
 from lvskeeper.core.health.pool_server import PoolServer
-
-K = TypeVar("K", bound=Hashable)
 
 STEPS: Final = 10
 MAX_SCALED_WEIGHT: Final = 65_535
@@ -25,7 +23,7 @@ FINEST: Final = 1000
 """The finest resolution of the weight with ``wlc``, in steps."""
 
 
-def steps_of(
+def steps_of[K: Hashable](
     servers: Mapping[K, PoolServer], shares: Iterable[Share[K]], seconds: float, now: float
 ) -> dict[K, int]:
     """Return how many of :data:`STEPS` each of *shares* has taken; empty if nothing is reduced.
@@ -64,7 +62,7 @@ class Load(NamedTuple):
 
 
 @final
-class WlcStart(Generic[K]):
+class WlcStart[K: Hashable]:
     """Keeps ``wlc`` from sending a new server more than its share.
 
     ``wlc`` picks the least (256 * active + inactive) / weight; a closed connection counts for two
@@ -120,7 +118,7 @@ class WlcStart(Generic[K]):
         return Load(min(self._active), sum(loads.get(key, Load()).inactive for key in servers))
 
 
-def _arrivals(before: Mapping[K, Load], now: Mapping[K, Load]) -> int:
+def _arrivals[K: Hashable](before: Mapping[K, Load], now: Mapping[K, Load]) -> int:
     return sum(max(0, now[key].scheduled - before.get(key, now[key]).scheduled) for key in now)
 
 
@@ -135,7 +133,7 @@ def _resolution(weights: Collection[int], loads: Iterable[Load]) -> int:
     return max(STEPS, min(FINEST, finest))
 
 
-def reduce_weights(
+def reduce_weights[K: Hashable](
     serving: Serving[K], parts: Mapping[K, float], resolution: int = STEPS
 ) -> Serving[K]:
     """Return *serving* with the weights of some servers reduced to their *parts*.

@@ -1,14 +1,14 @@
 """The traffic that ``fast_path`` has forwarded. IPVS does not count it, so readers add it."""
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
 from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 
-Server: TypeAlias = tuple[ServiceKey, DestKey]
-Subject: TypeAlias = tuple[ServiceKey, DestKey | None]
+type Server = tuple[ServiceKey, DestKey]
+type Subject = tuple[ServiceKey, DestKey | None]
 """A real server, or a whole service, whose counters outlive its servers."""
 
 SMOOTHING: Final = 4

@@ -1,7 +1,7 @@
 """The operations on an IPVS table; each is one kernel command."""
 
 from enum import Enum
-from typing import TypeAlias, final
+from typing import final
 
 from msgspec import Struct
 
@@ -165,7 +165,7 @@ class DelLocal(Struct, frozen=True):
         return f"delete local address {format_address(self.address)} of {self.service}"
 
 
-Operation: TypeAlias = (
+type Operation = (
     AddService | SetService | DelService | AddDest | SetDest | DelDest | AddLocal | DelLocal
 )
 

@@ -20,7 +20,7 @@ from enum import Enum
 from heapq import nlargest
 from math import nextafter
 from operator import itemgetter
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct, field
 from msgspec.structs import replace
@@ -240,7 +240,7 @@ class Drained(Struct, frozen=True):
     """Whether its deadline has passed, so that the remaining connections are cut."""
 
 
-Effect: TypeAlias = Ended | Drained
+type Effect = Ended | Drained
 
 
 class _Poll(NamedTuple):

@@ -10,11 +10,9 @@ UDP needs no reply. With UDP, only a server that has answered before can fall si
 
 from collections.abc import Collection, Hashable, Iterator
 from enum import Enum
-from typing import Final, Generic, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
-
-K = TypeVar("K", bound=Hashable)
 
 UPDATES: Final = 2
 """How many updates of the counters must show new packets and no sign of life.
@@ -118,7 +116,7 @@ class Found(NamedTuple):
 
 
 @final
-class SilenceDetector(Generic[K]):
+class SilenceDetector[K: Hashable]:
     """Follows the counters of real servers; only those under suspicion take memory."""
 
     def __init__(self) -> None:

@@ -6,7 +6,7 @@ marked. Values contain no counters: two tables are equal if the kernel treats cl
 
 from collections.abc import Mapping
 from enum import IntEnum, IntFlag
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct, field
 
@@ -185,5 +185,5 @@ class Entry(Struct, frozen=True, eq=False):
     __hash__ = None  # type: ignore[assignment] # it contains mappings
 
 
-Table: TypeAlias = Mapping[ServiceKey, Entry]
+type Table = Mapping[ServiceKey, Entry]
 """An IPVS table, desired or actual."""

@@ -1,7 +1,7 @@
 """Formats the connections in ``/proc/net/ip_vs_conn`` as ipvsadm lists them (``-Lc``)."""
 
 from collections.abc import Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.core.ipvsadm.description import Label
 from lvskeeper.core.ipvsadm.request import SCTP, TCP, UDP
@@ -30,7 +30,7 @@ def title(*, engines: bool) -> str:
     )
 
 
-Connection: TypeAlias = tuple[str, int, str, str, str, str, str]
+type Connection = tuple[str, int, str, str, str, str, str]
 """Protocol, seconds until it expires, state, client, virtual service, real server, and name and
 data of its persistence engine."""
 

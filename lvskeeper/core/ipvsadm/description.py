@@ -2,13 +2,13 @@
 
 from collections.abc import Callable
 from sys import byteorder
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.core.ipvsadm.command_line import SCHED_FLAGS
 from lvskeeper.core.ipvsadm.request import HOST_MASK, INET, NO_MASK6, SCTP, TCP, UDP
 from lvskeeper.core.ipvsadm.table import Service
 
-Label: TypeAlias = Callable[[bytes, int, int], str]
+type Label = Callable[[bytes, int, int], str]
 """Returns the text of an address and port for a protocol: numbers or names."""
 
 _PROTOCOLS: Final = {TCP: "TCP", UDP: "UDP", SCTP: "SCTP"}

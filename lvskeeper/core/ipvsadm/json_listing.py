@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Sequence
 from json import dumps
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from lvskeeper.core.ipvs.codec import decode_rows
 from lvskeeper.core.ipvs.codec.decode_rows import Row
@@ -12,7 +12,7 @@ from lvskeeper.core.ipvsadm.listing import CHECKSUMS
 from lvskeeper.core.ipvsadm.request import INET, ONE_PACKET, PERSISTENT, TUNNEL, TUNNEL_TYPES
 from lvskeeper.core.ipvsadm.table import Service
 
-Text: TypeAlias = Callable[[bytes], str]
+type Text = Callable[[bytes], str]
 """Returns the text of an address."""
 
 WANTED: Final = (

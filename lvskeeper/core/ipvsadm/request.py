@@ -6,7 +6,7 @@ command is a process of its own, and dataclasses would take half of its start-up
 
 from collections.abc import Sequence
 from sys import byteorder
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 INET: Final = 2
 INET6: Final = 10
@@ -35,7 +35,7 @@ HOST_MASK: Final = b"\xff\xff\xff\xff"
 NO_MASK6: Final = (128).to_bytes(4, byteorder)
 
 
-Key: TypeAlias = tuple[int, int, bytes, int, int]
+type Key = tuple[int, int, bytes, int, int]
 """What identifies a service: address family, protocol, address, port and firewall mark."""
 
 

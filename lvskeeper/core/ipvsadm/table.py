@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from struct import Struct
 from sys import byteorder
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from lvskeeper.core.ipvsadm.request import INET, SYNPROXY, Key
 from lvskeeper.netlink import NLMSG_MIN_TYPE, PAYLOAD, CodecError, messages, walk
@@ -11,7 +11,7 @@ from lvskeeper.netlink import NLMSG_MIN_TYPE, PAYLOAD, CodecError, messages, wal
 _STATS: Final = 10
 _STATS64: Final = 12
 
-Counters: TypeAlias = tuple[int, ...]
+type Counters = tuple[int, ...]
 """Connections, packets in and out, bytes in and out; then the rates of these five."""
 
 
@@ -81,7 +81,7 @@ def read_service(data: bytes, start: int, end: int, *, timeouts: bool) -> Servic
     )
 
 
-_ServiceForm: TypeAlias = tuple[Struct, Sequence[bytes], Sequence[int]]
+type _ServiceForm = tuple[Struct, Sequence[bytes], Sequence[int]]
 """The layout of a service: attribute headers and values in turn; its headers; their types."""
 _service_forms: Final[dict[int, _ServiceForm]] = {}
 """The latest layout for each length of a message."""

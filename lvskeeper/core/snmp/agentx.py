@@ -3,7 +3,7 @@
 import struct
 from collections.abc import Callable, Iterable
 from functools import cache
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -31,9 +31,9 @@ _HEAD: Final = _HEADS[">"].size
 _NO_ERROR: Final = bytes(8)
 _DEFAULT_PRIORITY: Final = 127
 
-Range: TypeAlias = tuple[Oid, bool, Oid]
+type Range = tuple[Oid, bool, Oid]
 """Where a search starts, whether that OID counts, and where it ends; empty for no end."""
-Trees: TypeAlias = Callable[[Oid, Oid], Iterable[Tree | None]]
+type Trees = Callable[[Oid, Oid], Iterable[Tree | None]]
 """Gives the trees from a start to an end in their order; ``None`` if a tree cannot be read."""
 
 

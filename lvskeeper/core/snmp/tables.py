@@ -3,20 +3,19 @@
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Generic, TypeAlias, TypeVar, final
+from typing import Any, final
 
 from lvskeeper.core.snmp.values import END_OF_VIEW, NO_INSTANCE, NO_OBJECT, Oid, Value
 
-Row = TypeVar("Row")
-Binding: TypeAlias = tuple[Oid, Value]
-Column: TypeAlias = tuple[str, Callable[[Row], Value | None]]
+type Binding = tuple[Oid, Value]
+type Column[Row] = tuple[str, Callable[[Row], Value | None]]
 """A column's name without the table's prefix, and the function that gets its value from a row."""
-Columns: TypeAlias = dict[int, Column[Row]]
+type Columns[Row] = dict[int, Column[Row]]
 
 
 @final
 @dataclass(frozen=True)
-class Table(Generic[Row]):
+class Table[Row]:
     """A table, or a group of scalars with the only row ``(0,)``."""
 
     prefix: str
@@ -34,10 +33,10 @@ class Table(Generic[Row]):
         return self, rows
 
 
-Filled: TypeAlias = tuple[Table[Any], Mapping[Oid, Any]]
+type Filled = tuple[Table[Any], Mapping[Oid, Any]]
 
 
-def numbered(rows: Iterable[Row], parent: Oid = ()) -> dict[Oid, Row]:
+def numbered[Row](rows: Iterable[Row], parent: Oid = ()) -> dict[Oid, Row]:
     """Return *rows* with indexes from 1, below the index *parent*."""
     return {(*parent, number): row for number, row in enumerate(rows, 1)}
 

@@ -4,10 +4,10 @@ Each function returns ``None`` for ``None``: the row has no such value.
 """
 
 import struct
-from typing import Final, TypeAlias
+from typing import Final
 
-Oid: TypeAlias = tuple[int, ...]
-Value: TypeAlias = tuple[int, bytes]
+type Oid = tuple[int, ...]
+type Value = tuple[int, bytes]
 """The number of a type, and the encoded content."""
 
 NO_OBJECT: Final[Value] = 128, b""

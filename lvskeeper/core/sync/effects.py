@@ -1,7 +1,7 @@
 """What :class:`~lvskeeper.core.sync.exchange.Exchange` asks of the IPVS process."""
 
 from enum import Enum, auto
-from typing import TypeAlias, final
+from typing import final
 
 from lvskeeper.core.sync.transfer.conntrackd import Request
 
@@ -48,4 +48,4 @@ class News(Enum):
     LOST_INSTANCE = auto()
 
 
-Effect: TypeAlias = Request | Step | Task | News
+type Effect = Request | Step | Task | News

@@ -7,7 +7,7 @@ inputs after it are enough to repeat everything in a simulator: :mod:`lvskeeper.
 from collections import deque
 from collections.abc import Iterator
 from enum import Enum
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
@@ -150,7 +150,7 @@ class Segment(Struct, frozen=True):
         )
 
 
-Raw: TypeAlias = tuple[
+type Raw = tuple[
     Kind, InstanceKey | None, Advert | None, Address, ev.Event | None,
     tuple[TrackId, Status] | None,
 ]  # fmt: skip

@@ -8,7 +8,7 @@ import asyncio
 import random
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.bfd.effects import Changed, Closed, Effect, Send
 from lvskeeper.core.bfd.node import Node
@@ -44,7 +44,7 @@ ROUNDS: Final = 10
 WORTH: Final = 1
 """Packets per round below which waking up for each packet is cheaper than polling."""
 
-SocketKey: TypeAlias = tuple[int, bool, int]
+type SocketKey = tuple[int, bool, int]
 """Family, whether there may be several hops, and the index of a VRF or 0."""
 
 

@@ -1,7 +1,7 @@
 """Turns the checks of the configuration model into check specs: inheritance and defaults."""
 
-from typing import Final, TypeVar, assert_never, final
-lazy from collections.abc import Mapping
+from collections.abc import Mapping
+from typing import Final, assert_never, final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -31,8 +31,6 @@ from lvskeeper.core.health import spec as health
 from lvskeeper.units import NO_ADDRESS
 lazy from lvskeeper.config.model.vrrp import TrackFile
 
-T = TypeVar("T")
-
 _DELAY_LOOP: Final = 60.0
 _CONNECT_TIMEOUT: Final = 5.0
 _RETRY: Final = {"MISC_CHECK": 0, "FILE_CHECK": 0, "DNS_CHECK": 3}
@@ -47,7 +45,7 @@ _NOWHERE_GIVEN: Final = (None, None, None, None)
 _TUNNELS: Final = {"ipip": health.Tunnel.IPIP, "gue": health.Tunnel.GUE, "gre": health.Tunnel.GRE}
 
 
-def first(*given: T | None, default: T) -> T:
+def first[T](*given: T | None, default: T) -> T:
     """Return the first value that is set; callers pass the innermost block first."""
     for value in given:
         if value is not None:
@@ -63,7 +61,7 @@ class Common(Struct, frozen=True):
     secure: bool
     """``enable_script_security``."""
     ssl: Ssl
-    files: Mapping[str, TrackFile]
+    files: Mapping[str, "TrackFile"]  # noqa: UP037 - without quotes, a Struct would import pydantic
     """The ``track_file`` blocks by name."""
     mails: bool | None = None
     """``smtp_alert_checker``; if that is not set, ``smtp_alert``."""

@@ -5,7 +5,6 @@ keepalived serves without them. As failures, they would put every director into 
 """
 
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -15,8 +14,6 @@ from lvskeeper.config.model.vrrp import SyncGroup, VrrpInstance
 from lvskeeper.config.model.vrrp_resolve import used_names
 lazy from lvskeeper.daemon.compile.local_host import LocalHost
 lazy from lvskeeper.daemon.compile.script_start import start_problem
-
-Tracker = TypeVar("Tracker", VrrpInstance, SyncGroup)
 
 
 def without_unsafe_scripts(config: Config, host: LocalHost | None) -> tuple[Config, list[str]]:
@@ -38,7 +35,7 @@ def without_unsafe_scripts(config: Config, host: LocalHost | None) -> tuple[Conf
             cause = f"vrrp_script {script.name} is {problem.reason}"
             reasons[script.name] = f"{cause}, so {UNTRACKED}. {problem.hint}"
 
-    def without(tracker: Tracker) -> Tracker:
+    def without[Tracker: (VrrpInstance, SyncGroup)](tracker: Tracker) -> Tracker:
         kept = (entry for entry in tracker.track_script if entry.name not in reasons)
         return tracker.model_copy(update={"track_script": tuple(kept)})
 

@@ -6,7 +6,7 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from aiohttp import web
@@ -49,7 +49,7 @@ NAME_TIMEOUT: Final = 1.0
 MAX_CONNECTIONS: Final = 128
 """Connections at the same time: half of the files that this process may open."""
 
-Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
+type Query = Callable[[Question, float, str], Awaitable[Response]]
 
 
 @final

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from msgspec.structs import replace
@@ -56,10 +56,10 @@ RETRY_INTERVAL: Final = 1.0
 """Seconds between two questions to a node that has not answered, and between two attempts to open
 the listener: at a boot, the address of this node may come late."""
 
-Query: TypeAlias = Callable[[Question, float, str], Awaitable[Response]]
-Complain: TypeAlias = Callable[[str, str], Awaitable[None]]
+type Query = Callable[[Question, float, str], Awaitable[Response]]
+type Complain = Callable[[str, str], Awaitable[None]]
 """Reports a problem and a hint."""
-Send: TypeAlias = Callable[[NodesChanged | MastersChanged | OrdersCompared], Awaitable[None]]
+type Send = Callable[[NodesChanged | MastersChanged | OrdersCompared], Awaitable[None]]
 
 
 @final

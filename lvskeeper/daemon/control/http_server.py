@@ -10,7 +10,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from aiohttp import web
 from aiohttp.http_exceptions import HttpProcessingError
@@ -34,11 +34,11 @@ def _is_own_fault(record: logging.LogRecord) -> bool:
 _LOGGER: Final = logging.getLogger("lvskeeper.http")
 _LOGGER.addFilter(_is_own_fault)
 
-Handler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
-Factory: TypeAlias = Callable[[], asyncio.Protocol]
-Contexts: TypeAlias = Callable[[], ssl.SSLContext | None]
-Admits: TypeAlias = Callable[[socket.socket, str], bool]
-Timers: TypeAlias = dict[asyncio.BaseProtocol, asyncio.TimerHandle]
+type Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
+type Factory = Callable[[], asyncio.Protocol]
+type Contexts = Callable[[], ssl.SSLContext | None]
+type Admits = Callable[[socket.socket, str], bool]
+type Timers = dict[asyncio.BaseProtocol, asyncio.TimerHandle]
 
 
 @final

@@ -7,7 +7,7 @@ present its certificate during that fetch.
 import hmac
 import socket
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from aiohttp import web
 
@@ -23,9 +23,9 @@ MAX_CONNECTIONS: Final = 32
 """Connections at the same time: two for each other node of a large cluster."""
 BACKLOG: Final = 32
 
-Report: TypeAlias = Callable[[], Awaitable[bytes]]
+type Report = Callable[[], Awaitable[bytes]]
 """Returns what this node reports about itself, as JSON."""
-Fetch: TypeAlias = Callable[[str], Awaitable[None]]
+type Fetch = Callable[[str], Awaitable[None]]
 """Adopts the orders of the named node; raises :class:`RequestError`."""
 
 

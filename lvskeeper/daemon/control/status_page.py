@@ -10,7 +10,7 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 from importlib import resources
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from aiohttp import web
@@ -44,9 +44,9 @@ HEADERS: Final = {
 }
 SUITES: Final = {"keepalived": Suite.KEEPALIVED, "node": Suite.NODE}
 
-SnapshotSource: TypeAlias = Callable[[GetSnapshot], Awaitable[Snapshot]]
+type SnapshotSource = Callable[[GetSnapshot], Awaitable[Snapshot]]
 """Returns a current snapshot, or raises :class:`RequestError`."""
-Handler: TypeAlias = Callable[[web.Request], Awaitable[web.StreamResponse]]
+type Handler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
 
 @final

@@ -4,16 +4,14 @@ import asyncio
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
-from typing import Final, Generic, TypeVar, final
-
-Answer = TypeVar("Answer")
+from typing import Final, final
 
 CPU_FACTOR: Final = 3.0
 """The roles work for an answer too, about twice as long as this process."""
 
 
 @final
-class Turns(Generic[Answer]):
+class Turns[Answer]:
     """Does one piece of work at a time, and then pauses for as long as it has kept the CPU busy."""
 
     def __init__(self) -> None:

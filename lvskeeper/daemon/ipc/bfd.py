@@ -5,7 +5,7 @@ the complete state of its object, and a process that starts gets all of them aga
 """
 
 from enum import StrEnum
-from typing import TypeAlias, final
+from typing import final
 
 import msgspec
 
@@ -119,5 +119,5 @@ class Started(msgspec.Struct, frozen=True, tag=True):
     pid: int
 
 
-FromBfd: TypeAlias = SessionChanged | MasterChanged | Overdue | Started
-ToBfd: TypeAlias = VrrpSessions | FindOverdue | Started
+type FromBfd = SessionChanged | MasterChanged | Overdue | Started
+type ToBfd = VrrpSessions | FindOverdue | Started

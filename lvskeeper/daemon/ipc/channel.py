@@ -3,7 +3,7 @@
 import asyncio
 import socket
 import struct
-from typing import Final, TypeAlias, TypeVar, final
+from typing import Final, final
 lazy from collections.abc import Callable
 
 import msgspec
@@ -241,11 +241,9 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     """What must pass while a kernel table is full; ``sync_packets`` is for the IPVS namespace."""
 
 
-ToDirector: TypeAlias = Apply | Stop | SyncRole | CheckServices | Report | Request
-ToRouter: TypeAlias = (
-    Apply | Stop | DirectorHeartbeat | ServiceStates | Readiness | Report | Request
-)
-FromRole: TypeAlias = (
+type ToDirector = Apply | Stop | SyncRole | CheckServices | Report | Request
+type ToRouter = Apply | Stop | DirectorHeartbeat | ServiceStates | Readiness | Report | Request
+type FromRole = (
     EventBatch
     | Heartbeat
     | Applied
@@ -259,7 +257,6 @@ FromRole: TypeAlias = (
     | Response
 )
 
-Message = TypeVar("Message")
 _ENCODER: Final = msgspec.json.Encoder()
 
 
@@ -310,7 +307,7 @@ class Channel:
             self._writer.write(encode(message))
         return True
 
-    async def receive(self, decoder: msgspec.json.Decoder[Message]) -> Message | None:
+    async def receive[Message](self, decoder: msgspec.json.Decoder[Message]) -> Message | None:
         """Return the next message, or ``None`` if the other end is gone."""
         try:
             (length,) = _LENGTH.unpack(await self._reader.readexactly(_LENGTH.size))

@@ -5,7 +5,7 @@ time. The body of a response is JSON of a type in :mod:`lvskeeper.observe`. A pr
 forwards it does not decode it.
 """
 
-from typing import Annotated, Final, Literal, TypeAlias, final
+from typing import Annotated, Final, Literal, final
 
 import msgspec
 
@@ -19,7 +19,7 @@ from lvskeeper.observe.views.snapshot import Problem
 NOTHING: Final = msgspec.Raw(b"null")
 """An empty body, or an empty part of a configuration."""
 
-Wait: TypeAlias = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
+type Wait = Annotated[float, msgspec.Meta(ge=0, le=86_400)]
 """Seconds. The limits also refuse ``inf`` and ``nan``, which JSON cannot carry."""
 
 
@@ -180,7 +180,7 @@ class GetFiles(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True
     """Supervisor: the files of the running configuration."""
 
 
-RoleQuestion: TypeAlias = (
+type RoleQuestion = (
     GetSnapshot
     | GetNode
     | GetServed
@@ -197,7 +197,7 @@ RoleQuestion: TypeAlias = (
     | CopyYoung
 )
 """Requests that a role handles."""
-Question: TypeAlias = RoleQuestion | ReadEvents | WriteRecording | Reload | Confirm | GetFiles
+type Question = RoleQuestion | ReadEvents | WriteRecording | Reload | Confirm | GetFiles
 """Requests that the supervisor handles, with the help of its roles."""
 
 
@@ -274,8 +274,8 @@ class OrdersCompared(msgspec.Struct, frozen=True, tag=True):
     """Monotonic seconds; ``None`` if no other node has answered."""
 
 
-ToControl: TypeAlias = AccessRules | Response
-FromControl: TypeAlias = (
+type ToControl = AccessRules | Response
+type FromControl = (
     Request | ControlProblem | WebRefusals | NodesChanged | MastersChanged | OrdersCompared
 )
 

@@ -1,6 +1,6 @@
 """Messages between the supervisor and the SNMP process."""
 
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Raw, Struct
 
@@ -55,5 +55,5 @@ class Connection(Struct, frozen=True, tag=True):
     problem: str
 
 
-ToSnmp: TypeAlias = Specs | Events | View
-FromSnmp: TypeAlias = GetView | Connection
+type ToSnmp = Specs | Events | View
+type FromSnmp = GetView | Connection

@@ -3,13 +3,13 @@
 keepalived 2.4.3 writes a NUL after the newline of each line; lvskeeper does not.
 """
 
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
 from lvskeeper.units import Address, format_address
 
-UpDown: TypeAlias = Literal["UP", "DOWN"]
+type UpDown = Literal["UP", "DOWN"]
 
 
 def service_label(key: ServiceKey) -> str:

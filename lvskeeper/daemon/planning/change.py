@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from enum import StrEnum
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from msgspec import Struct
 
@@ -45,7 +45,7 @@ class Change(Struct, frozen=True):
     """It happens later, after a successful check or an election."""
 
 
-Meaning: TypeAlias = tuple[str, Effect]
+type Meaning = tuple[str, Effect]
 """The keyword or another name of a field, and the effect of its change."""
 
 

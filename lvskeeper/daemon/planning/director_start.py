@@ -5,7 +5,6 @@ import contextlib
 from collections.abc import Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from pathlib import Path
-from typing import TypeAlias
 
 from lvskeeper.core.access.policy import OTHERS, Gate, Policy
 from lvskeeper.core.access.rules import Table
@@ -48,7 +47,7 @@ from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.units import Address, format_address
 lazy from lvskeeper.core.ipvs.types import Entry
 
-Health: TypeAlias = Mapping[str, tuple[Serving[DestKey], bool]]
+type Health = Mapping[str, tuple[Serving[DestKey], bool]]
 """By name of the virtual server: the servers in use, and whether it has its quorum."""
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from operator import attrgetter
-from typing import TypeAlias
 
 from lvskeeper.daemon.planning.change import Change, Effect
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -10,7 +9,7 @@ from lvskeeper.daemon.specs.needed_programs import needed_programs
 from lvskeeper.kernel.bpf.device_programs import own_hooks
 from lvskeeper.kernel.bpf.objects import OBJECTS, PROXY_PROTOCOL
 
-Working: TypeAlias = Mapping[str, Collection[str]]
+type Working = Mapping[str, Collection[str]]
 """By keyword: the users of the programs of a running daemon."""
 
 

@@ -7,7 +7,7 @@ and VRID. It continues if its version stays the same, and all its other settings
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from itertools import chain
 from types import MappingProxyType
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from msgspec.structs import replace
 
@@ -102,10 +102,6 @@ class _Named(Protocol):
     def name(self) -> str: ...
 
 
-N = TypeVar("N", bound=_Named)
-H = TypeVar("H", bound=Hashable)
-
-
 def compare_router(old: RouterSpec | None, new: RouterSpec | None) -> list[Change]:
     """Return what a router with *old* would change for *new*; ``None`` stands for no router."""
     if old == new:
@@ -171,7 +167,7 @@ def _addresses(
         yield Change(f"delete {words} {address}", effect, "addresses")
 
 
-def _set(words: str, old: Sequence[H], new: Sequence[H]) -> Iterator[Change]:
+def _set[H: Hashable](words: str, old: Sequence[H], new: Sequence[H]) -> Iterator[Change]:
     for holding in new:
         if holding not in old:
             yield Change(f"add {words} {holding}", Effect.IN_PLACE, "addresses")
@@ -180,7 +176,7 @@ def _set(words: str, old: Sequence[H], new: Sequence[H]) -> Iterator[Change]:
             yield Change(f"delete {words} {holding}", Effect.CONNECTIONS, "addresses")
 
 
-def _tracked(words: str, old: Sequence[N], new: Sequence[N]) -> Iterator[Change]:
+def _tracked[N: _Named](words: str, old: Sequence[N], new: Sequence[N]) -> Iterator[Change]:
     before, after = ({item.name: item for item in items} for items in (old, new))
     for name, item in after.items():
         if name not in before:

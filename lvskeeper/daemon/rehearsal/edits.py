@@ -1,7 +1,7 @@
 """Edits of the files that may correct a mistake. A hint suggests one only after simulating it."""
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Final, NamedTuple, TypeAlias, TypeVar, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import replace
 
@@ -13,8 +13,7 @@ from lvskeeper.daemon.rehearsal.layout import Partition
 from lvskeeper.daemon.rehearsal.node import Member, Node
 from lvskeeper.units import format_address
 
-Change: TypeAlias = Callable[[Node, VrrpConfig], VrrpConfig]
-Tracker = TypeVar("Tracker", VrrpInstance, SyncGroup)
+type Change = Callable[[Node, VrrpConfig], VrrpConfig]
 GROUP: Final = "together"
 
 
@@ -100,7 +99,7 @@ def weight(track: Track, value: int, *, impairs: bool = False) -> Edit:
     block = f"track_{track.id.kind.value}"
     values = {"weight": value, "impairs": impairs}
 
-    def changed(change: Tracker) -> Tracker:
+    def changed[Tracker: (VrrpInstance, SyncGroup)](change: Tracker) -> Tracker:
         entries = tuple(
             entry.model_copy(update=values) if entry.name == track.id.name else entry
             for entry in getattr(change, block)

@@ -9,14 +9,12 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
 from itertools import combinations
-from typing import Generic, NamedTuple, TypeVar, final
+from typing import NamedTuple, final
 
 from lvskeeper.core.ipvs.types import Forward, ServiceKey
 from lvskeeper.daemon.rehearsal.node import Member, Node, members_of
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.units import Address, format_address
-
-Item = TypeVar("Item", bound=Hashable)
 
 
 @final
@@ -71,7 +69,7 @@ class Partition(NamedTuple):
 
 
 @final
-class _Classes(Generic[Item]):
+class _Classes[Item: Hashable]:
     """Equivalence classes of items that can be merged (union-find)."""
 
     def __init__(self, items: Iterable[Item]) -> None:

@@ -7,7 +7,7 @@ after an advert, which is the worst moment.
 from collections import deque
 from collections.abc import Iterable, Iterator
 from math import inf
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
@@ -27,7 +27,8 @@ ROUNDS: Final = 6
 """Master-down times after which routers that still change their states are unstable."""
 _ROUNDING: Final = 1e-6
 
-Happening: TypeAlias = fx.HoldAddresses | fx.ReleaseAddresses | fx.StateChanged | fx.PriorityChanged
+Happening = fx.HoldAddresses | fx.ReleaseAddresses | fx.StateChanged | fx.PriorityChanged
+"""No ``type`` statement, because ``isinstance`` refuses such an alias."""
 
 
 @final

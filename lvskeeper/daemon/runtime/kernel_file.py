@@ -1,7 +1,7 @@
 """State files that hold only for one boot and one network namespace."""
 
 from pathlib import Path
-from typing import Generic, Protocol, TypeVar, final
+from typing import Protocol, final
 
 import msgspec
 
@@ -16,11 +16,8 @@ class Saved(Protocol):
         """The boot and the network namespace in which it was written."""
 
 
-S = TypeVar("S", bound=Saved)
-
-
 @final
-class KernelFile(Generic[S]):
+class KernelFile[S: Saved]:
     """A JSON file in the form of *kind*."""
 
     def __init__(self, path: Path, kind: type[S]) -> None:

@@ -5,7 +5,7 @@ import concurrent.futures
 import contextlib
 import threading
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 MAX_LOOKUPS: Final = 8
 """Lookups that may wait for an answer; further ones fail at once."""
@@ -14,10 +14,8 @@ REPORT_DELAY: Final = 5.0
 
 _free: Final = threading.BoundedSemaphore(MAX_LOOKUPS)
 
-T = TypeVar("T")
 
-
-def start_lookup(work: Callable[[], T]) -> asyncio.Future[T]:
+def start_lookup[T](work: Callable[[], T]) -> asyncio.Future[T]:
     """Run *work* in a thread and return a future of its result.
 
     If too many lookups wait already, the future has a ``LookupError``. The thread is not one of the
@@ -36,7 +34,9 @@ def start_lookup(work: Callable[[], T]) -> asyncio.Future[T]:
     return answer
 
 
-def _run(work: Callable[[], T], loop: asyncio.AbstractEventLoop, answer: asyncio.Future[T]) -> None:
+def _run[T](
+    work: Callable[[], T], loop: asyncio.AbstractEventLoop, answer: asyncio.Future[T]
+) -> None:
     done: concurrent.futures.Future[T] = concurrent.futures.Future()
     try:
         done.set_result(work())
@@ -48,7 +48,7 @@ def _run(work: Callable[[], T], loop: asyncio.AbstractEventLoop, answer: asyncio
         loop.call_soon_threadsafe(_pass_on, done, answer)
 
 
-def _pass_on(done: concurrent.futures.Future[T], answer: asyncio.Future[T]) -> None:
+def _pass_on[T](done: concurrent.futures.Future[T], answer: asyncio.Future[T]) -> None:
     if answer.done():
         return  # the caller has given up
     if error := done.exception():

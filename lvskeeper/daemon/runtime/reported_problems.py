@@ -1,13 +1,11 @@
 """Report a problem once, however often it is found, until it is gone."""
 
 from collections.abc import Hashable, Iterator, Mapping
-from typing import Any, Generic, TypeVar, final
-
-Report = TypeVar("Report")
+from typing import Any, final
 
 
 @final
-class ReportedProblems(Generic[Report]):
+class ReportedProblems[Report]:
     """Remembers which problems were reported, separately for each owner.
 
     An owner is whatever is checked as a whole: a device, a service, a step of the maintenance.

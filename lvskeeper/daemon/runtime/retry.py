@@ -1,7 +1,7 @@
 """Runs a role's work. A failure is reported and does not end the role."""
 
 from collections.abc import Awaitable, Callable, Hashable, Iterator
-from typing import TypeVar, final
+from typing import final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.errors import NotStoredError, OperatorError, for_operator
@@ -9,8 +9,6 @@ from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
-
-T = TypeVar("T")
 
 
 @final
@@ -36,7 +34,7 @@ class Retrying:
         self._problems.update(what, {})
         return True
 
-    def attempt(self, what: str, work: Callable[[], T]) -> T | None:
+    def attempt[T](self, what: str, work: Callable[[], T]) -> T | None:
         """Return the result of *work*, or ``None`` after a failure; see :meth:`guarded`."""
         try:
             result = work()

@@ -19,7 +19,7 @@ import signal
 import subprocess
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final, TypeVar, final
+from typing import Any, Final, final
 lazy import shutil
 
 from msgspec import Struct
@@ -57,9 +57,6 @@ _OF_SYSTEMD: Final = re.compile(
     r"|(RUNTIME|STATE|CACHE|LOGS|CONFIGURATION|CREDENTIALS)_DIRECTORY"
 )
 """The variables that systemd sets for the service itself, not for scripts (systemd.exec(5))."""
-
-F = TypeVar("F", bound="asyncio.Future[Any]")
-"""A future of any type, because only its end matters."""
 
 
 @final
@@ -160,7 +157,7 @@ def explain(error: OSError | ValueError | LookupError) -> str:
             return str(error)
 
 
-async def first_of(*awaited: F, limit: float | None) -> None:
+async def first_of[F: asyncio.Future[Any]](*awaited: F, limit: float | None) -> None:
     """Wait until the first of *awaited* is done, *limit* seconds at most.
 
     If the whole machine was stalled, the awaited work had no time to finish either, so the wait is

@@ -18,7 +18,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from types import FrameType
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 import msgspec
 
@@ -154,10 +154,10 @@ class Ended(msgspec.Struct, frozen=True, tag=True):
     output: str
 
 
-_Name: TypeAlias = tuple[str, str, bool]
+type _Name = tuple[str, str, bool]
 """A user, a group, and whether the user's other groups count too."""
-ToHost: TypeAlias = Input | Run | Signal | Abandon
-ToRole: TypeAlias = Ready | Started | Unstarted | Ended
+type ToHost = Input | Run | Signal | Abandon
+type ToRole = Ready | Started | Unstarted | Ended
 
 
 @final

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Iterable
 from math import inf
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from msgspec import Struct
@@ -68,7 +68,7 @@ class Lost(Struct, frozen=True):
     reason: str
 
 
-Answer: TypeAlias = Started | Unstarted | Ended | Lost
+type Answer = Started | Unstarted | Ended | Lost
 
 
 @final

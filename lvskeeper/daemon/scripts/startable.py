@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from shlex import quote
-from typing import BinaryIO, Final, TypeAlias
+from typing import BinaryIO, Final
 
 from lvskeeper.errors import Unstartable
 
@@ -23,7 +23,7 @@ _PT_INTERP: Final = 3
 _MACHINES: Final = {"x86_64": {3, 62}, "aarch64": {40, 183}, "armv8l": {40, 183}, "armv7l": {40}}
 """The values of ``e_machine`` that a processor can run (``elf.h``)."""
 
-MayUse: TypeAlias = Callable[[str, int], bool]
+type MayUse = Callable[[str, int], bool]
 """Returns whether the user of the script has a right such as ``os.X_OK`` to a file."""
 
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeAlias, TypeVar, final
+from typing import Final, NamedTuple, final
 
 from msgspec.structs import astuple
 
@@ -36,7 +36,7 @@ _TUNNELS: Final = ("ipip", "gue", "gre")
 _CHECKSUMS: Final = ("nocsum", "csum", "remcsum")
 _MICRO: Final = 1_000_000
 
-Traffic: TypeAlias = Mapping[ServiceKey, ServiceStats]
+type Traffic = Mapping[ServiceKey, ServiceStats]
 
 
 @final
@@ -72,17 +72,18 @@ class Real(NamedTuple):
     """Active, inactive and persistent connections."""
 
 
-_Counted = TypeVar("_Counted", bound=Virtual | Real)
 _RATES: Final = {
     "Cps": "connection_rate", "InPPS": "packet_rate_in", "OutPPS": "packet_rate_out",
     "InBPS": "byte_rate_in", "OutBPS": "byte_rate_out",
 }  # fmt: skip
 
 
-def _traffic(_row: type[_Counted], conns: int, totals: int, wide: int) -> Columns[_Counted]:
+def _traffic[Counted: Virtual | Real](
+    _row: type[Counted], conns: int, totals: int, wide: int
+) -> Columns[Counted]:
     """Return the columns of the kernel's counters; each argument numbers the first of a run."""
 
-    def cell(kind: Callable[[int], Value | None], name: str) -> Callable[[_Counted], Value | None]:
+    def cell(kind: Callable[[int], Value | None], name: str) -> Callable[[Counted], Value | None]:
         read = attrgetter(f"counters.{name}")
         return lambda row: kind(read(row))
 
@@ -92,14 +93,14 @@ def _traffic(_row: type[_Counted], conns: int, totals: int, wide: int) -> Column
     def high(number: int) -> Value | None:
         return gauge(number >> 32)
 
-    first: list[Column[_Counted]] = [
+    first: list[Column[Counted]] = [
         ("StatsInPkts", cell(counter, "packets_in")),
         ("StatsOutPkts", cell(counter, "packets_out")),
         ("StatsInBytes", cell(counter64, "bytes_in")),
         ("StatsOutBytes", cell(counter64, "bytes_out")),
         *((f"Rate{label}", cell(gauge, name)) for label, name in _RATES.items()),
     ]
-    second: list[Column[_Counted]] = [
+    second: list[Column[Counted]] = [
         ("StatsConns64", cell(counter64, "connections")),
         ("StatsInPkts64", cell(counter64, "packets_in")),
         ("StatsOutPkts64", cell(counter64, "packets_out")),

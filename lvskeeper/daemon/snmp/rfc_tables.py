@@ -1,7 +1,7 @@
 """The VRRP-MIB of RFC 2787 and the VRRPV3-MIB of RFC 6527, indexed as keepalived indexes them."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.core.snmp.tables import Filled, Table
 from lvskeeper.core.snmp.values import (
@@ -31,8 +31,8 @@ _REASONS: Final = {
 }  # fmt: skip
 """The reasons priority (1) and masterNoResponse (3), as in keepalived; any other cause is 2."""
 
-_Kind: TypeAlias = Callable[[int], Value]
-_All: TypeAlias = Sequence[Instance]
+type _Kind = Callable[[int], Value]
+type _All = Sequence[Instance]
 
 
 def _stat(kind: _Kind, name: str) -> Callable[[Instance], Value]:

@@ -1,7 +1,7 @@
 """Turns events into keepalived's traps. Each has the state of its event, not a later one."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TypeAlias, final
+from typing import final
 
 import msgspec
 from msgspec.structs import replace
@@ -17,7 +17,7 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.daemon.specs.snmp import SnmpSpec
 from lvskeeper.observe.events.event_ring import Entry
 
-Trap: TypeAlias = tuple[Oid, list[Binding]]
+type Trap = tuple[Oid, list[Binding]]
 
 
 @final

@@ -5,7 +5,7 @@ it to the role as JSON.
 """
 
 from enum import Enum
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -89,7 +89,7 @@ class RealServerSpec(Struct, frozen=True, omit_defaults=True, gc=False):
         return DestKey(self.address, self.port or service.port)
 
 
-Ports: TypeAlias = tuple[int, int]
+type Ports = tuple[int, int]
 """First and last port of a range."""
 
 

@@ -6,7 +6,7 @@ the message small, and saves the loader from creating an object for each of them
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import repeat
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from msgspec.structs import replace
@@ -18,9 +18,9 @@ from lvskeeper.units import Address
 MAX_CHECKED_VIPS: Final = 16
 """Most virtual addresses of a group at which ``check_vip`` checks each real server."""
 
-Addresses: TypeAlias = tuple[tuple[Address, ...], ...]
+type Addresses = tuple[tuple[Address, ...], ...]
 """For each description of real servers in a virtual server, the addresses of these servers."""
-Expanded: TypeAlias = dict[str, tuple[VirtualServerSpec, Addresses, VirtualServerSpec]]
+type Expanded = dict[str, tuple[VirtualServerSpec, Addresses, VirtualServerSpec]]
 """By name: a virtual server's compact spec, its addresses, and the expanded spec."""
 
 

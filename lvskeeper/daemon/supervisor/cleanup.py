@@ -9,7 +9,7 @@ import contextlib
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile
 from lvskeeper.daemon.director.base.sync_file import SyncFile
@@ -25,7 +25,7 @@ from lvskeeper.observe.views.role_title import role_title
 CLEANUP_TIMEOUT: Final = 60.0
 """Seconds that a role may need: it imports its modules first."""
 
-Mains: TypeAlias = Mapping[RoleName, Callable[[socket.socket], int]]
+type Mains = Mapping[RoleName, Callable[[socket.socket], int]]
 
 
 def left_behind(run_dir: Path) -> tuple[RoleName, ...]:

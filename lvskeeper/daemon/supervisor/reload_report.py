@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 
@@ -33,7 +33,7 @@ POLL_INTERVAL: Final = 0.2
 SHOWN: Final = 3
 """Lost services that the message names."""
 
-State: TypeAlias = dict[RoleName, ServedView]
+type State = dict[RoleName, ServedView]
 """What each role serves. A role that did not answer is missing."""
 
 

@@ -5,7 +5,7 @@ import os
 import signal
 import time
 from collections.abc import Callable
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 import msgspec
 
@@ -41,11 +41,9 @@ POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the time since the last heartbeat, once that is late."""
 
 
-News: TypeAlias = (
-    Heartbeat | SyncRole | ServiceStates | CheckServices | NeedReadiness | Mail | EventBatch
-)
+type News = Heartbeat | SyncRole | ServiceStates | CheckServices | NeedReadiness | Mail | EventBatch
 """Messages that a role sends without a request."""
-Answer: TypeAlias = Applied | Failed | Stopped
+type Answer = Applied | Failed | Stopped
 
 
 @final

@@ -4,7 +4,7 @@ import asyncio
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import Final, Generic, TypeVar, final
+from typing import Final, final
 
 from lvskeeper.daemon.ipc.channel import Loaded
 from lvskeeper.daemon.ipc.requests import NOTHING
@@ -24,11 +24,9 @@ lazy from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
 
 # These are imported only for a configuration that needs them, to save memory.
 
-Process = TypeVar("Process", bound=SideProcess)
-
 
 @final
-class SideSlot(Generic[Process]):
+class SideSlot[Process: SideProcess]:
     """The processes of one kind."""
 
     def __init__(

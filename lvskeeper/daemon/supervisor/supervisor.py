@@ -12,7 +12,7 @@ import socket
 import time
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from pathlib import Path
-from typing import Final, TextIO, TypeVar, assert_never, final
+from typing import Final, TextIO, assert_never, final
 
 import msgspec
 from msgspec import Struct
@@ -86,9 +86,6 @@ START_RETRY_DELAY: Final = 0.5
 """Seconds between two attempts to apply the first configuration."""
 MAIL_TIMEOUT: Final = 5.0
 """Seconds. How long the daemon waits for queued mails when it stops."""
-
-
-Result = TypeVar("Result")
 
 
 @final
@@ -268,7 +265,9 @@ class Supervisor:
             self._role_manager.send(slot, Report())
         self._request_dump(DATA_FILE)
 
-    async def _unless_stopped(self, work: Coroutine[object, object, Result]) -> Result | None:
+    async def _unless_stopped[Result](
+        self, work: Coroutine[object, object, Result]
+    ) -> Result | None:
         """Return the result of *work*, or cancel it and return ``None`` if a stop is requested."""
         task = asyncio.ensure_future(work)
         while not task.done():

@@ -1,6 +1,6 @@
 """Events of the trackers, beside changes of a status. The role turns them into log events."""
 
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -73,7 +73,7 @@ class ScriptUnstarted(Struct, frozen=True):
     reason: str
 
 
-RunNews: TypeAlias = ScriptEndChanged | ScriptSkipped | ScriptUnstarted
+type RunNews = ScriptEndChanged | ScriptSkipped | ScriptUnstarted
 """News about a run that changes no status."""
 
 
@@ -155,7 +155,7 @@ class ProcessesPolled(Struct, frozen=True):
     reason: str
 
 
-TrackNews: TypeAlias = (
+type TrackNews = (
     ScriptTurned
     | ScriptEndChanged
     | ScriptSkipped

@@ -5,7 +5,7 @@ Programs stay attached after this process exits, and the next process replaces t
 
 import errno
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.objects import Hook
@@ -20,8 +20,6 @@ TIMEOUT: Final = 10.0
 _ETHERNET: Final = frozenset({1, 772})
 """Types of devices with Ethernet headers; the second is the loopback."""
 _GONE: Final = frozenset({errno.ENODEV, errno.ENOENT, errno.EINVAL})
-
-T = TypeVar("T")
 
 
 def attach(hook: Hook, programs: Sequence[int], devices: Iterable[int]) -> tuple[str, ...]:
@@ -148,6 +146,6 @@ async def _detach(route: Any, hook: Hook, device: int, places: Collection[tuple[
     await route.tc("del", "clsact", device)
 
 
-def _run(work: Callable[[Any], Awaitable[T]]) -> T:
+def _run[T](work: Callable[[Any], Awaitable[T]]) -> T:
     """Do *work* with a netlink socket. Do not call it in the thread of an event loop."""
     return with_route(work, "cannot attach eBPF programs", TIMEOUT)

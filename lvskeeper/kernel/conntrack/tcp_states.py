@@ -6,7 +6,7 @@ up. It raises :class:`~lvskeeper.errors.OperatorError`.
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.core.ipvs.types import Family, Protocol
 from lvskeeper.core.sync.copy_delay import is_uncopied
@@ -19,7 +19,7 @@ from lvskeeper.kernel.nft.nfnetlink import NESTED
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.netlink import CodecError, attribute
 
-_Attributes: TypeAlias = dict[int, bytes]
+type _Attributes = dict[int, bytes]
 
 _STUCK: Final = frozenset({b"\1", b"\10"})
 """``SYN_SENT`` and ``CLOSE``: the states after an ACK to a SYN, and after the client's RST."""

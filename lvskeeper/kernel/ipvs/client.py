@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import islice
 from pathlib import Path
-from typing import Final, TypeAlias, TypeVar, final
+from typing import Final, final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -52,7 +52,7 @@ from lvskeeper.kernel.netlink.channel import (
 from lvskeeper.kernel.system.container import cannot_have, is_unprivileged
 from lvskeeper.units import Address
 
-Dump: TypeAlias = tuple[bytes, ...]
+type Dump = tuple[bytes, ...]
 """The datagrams with the destinations of a service."""
 DUMP_SEQUENCE: Final = 1 << 31
 """All destination dumps, and no other request, use this number, so equal dumps have equal bytes."""
@@ -63,9 +63,6 @@ LOOKUPS: Final = 64
 """Services that are looked up per send: the replies fit into every socket buffer."""
 MODPROBE_TIMEOUT: Final = 30.0
 SYSCTLS: Final = Path("/proc/sys/net/ipv4/vs")
-
-
-T = TypeVar("T")
 
 
 @final
@@ -478,7 +475,7 @@ def _refused(what: str, error: NetlinkError) -> OperatorError:
     return OperatorError(f"{what}: {error}", status=ExitStatus.KERNEL)
 
 
-def _twice(read: Callable[[], T]) -> T:
+def _twice[T](read: Callable[[], T]) -> T:
     """Return the result of *read*; call it again once if the reply was lost."""
     try:
         return read()

@@ -11,7 +11,7 @@ import errno
 import os
 import socket
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, Protocol, TypeAlias, final
+from typing import Final, Protocol, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.sockets import set_receive_buffer, set_send_buffer, set_timeout
@@ -32,7 +32,7 @@ NETLINK_CAP_ACK: Final = 10
 NETLINK_GET_STRICT_CHK: Final = 12
 """Makes the kernel apply the filters in the header of a route dump (since Linux 4.20)."""
 
-Part: TypeAlias = tuple[bytes, int, int]
+type Part = tuple[bytes, int, int]
 """One received message: the datagram, start and end."""
 
 
@@ -66,7 +66,7 @@ class NetlinkSocket(Protocol):
         """Close the socket."""
 
 
-SocketFactory: TypeAlias = Callable[[], NetlinkSocket]
+type SocketFactory = Callable[[], NetlinkSocket]
 
 
 @final

@@ -4,12 +4,10 @@ import asyncio
 import gc
 import importlib
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.own_loop import run_in_own_loop
-
-T = TypeVar("T")
 
 
 def pyroute2() -> Any:
@@ -17,7 +15,7 @@ def pyroute2() -> Any:
     return importlib.import_module("pyroute2")
 
 
-def with_route(work: Callable[[Any], Awaitable[T]], failure: str, deadline: float | None) -> T:
+def with_route[T](work: Callable[[Any], Awaitable[T]], failure: str, deadline: float | None) -> T:
     """Do *work* with an ``AsyncIPRoute`` in the network namespace of this thread, and block.
 
     Raises :class:`OperatorError` with the text *failure*, also after *deadline* seconds.

@@ -5,7 +5,7 @@ import errno
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
-from typing import Final, Generic, Self, TypeVar, final
+from typing import Final, Self, final
 
 from msgspec import Struct
 
@@ -23,10 +23,7 @@ class Overrun(Struct, frozen=True):
     """Messages were lost: read the whole state again. Earlier messages are out of date, too."""
 
 
-Item = TypeVar("Item")
-
-
-class Monitor(ABC, Generic[Item]):
+class Monitor[Item](ABC):
     """A socket that receives changes in the network namespace of the thread that creates it.
 
     It never blocks: an event loop watches its descriptor. Raises :class:`OperatorError` if the

@@ -11,7 +11,7 @@ import errno
 import os
 import socket
 from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Final, Self, TypeAlias, TypeVar, final
+from typing import Final, Self, final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -96,8 +96,7 @@ _ABSENT: Final = frozenset({errno.ENOENT, errno.EOPNOTSUPP, errno.EAFNOSUPPORT})
 
 _NEVER_THERE: Final = HeldAddress(Address(bytes(4)), 32, "lo")
 
-T = TypeVar("T")
-Decoder: TypeAlias = Callable[[bytes, int, int], T | None]
+type Decoder[T] = Callable[[bytes, int, int], T | None]
 
 
 @final
@@ -420,7 +419,9 @@ class RouteClient:
                     refused[sent[sequence]] = number
         return refused
 
-    def _dump(self, request: int, payload: bytes, kind: int, decode: Decoder[T]) -> tuple[T, ...]:
+    def _dump[T](
+        self, request: int, payload: bytes, kind: int, decode: Decoder[T]
+    ) -> tuple[T, ...]:
         for _ in range(DUMPS):
             sequence = self._channel.sequence()
             data = message(request, NLM_F_REQUEST | NLM_F_DUMP, sequence, payload)
@@ -445,7 +446,7 @@ class RouteClient:
         )
 
 
-def _decode_dump(
+def _decode_dump[T](
     datagrams: Sequence[bytes], sequence: int, kind: int, decode: Decoder[T]
 ) -> tuple[T, ...] | None:
     """Return the items of a dump, or None if a change disturbed it."""

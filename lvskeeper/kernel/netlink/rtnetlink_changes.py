@@ -1,7 +1,7 @@
 """The changes of addresses, routes, rules and links that the kernel can be asked for."""
 
 import errno
-from typing import Final, TypeAlias, assert_never, final
+from typing import Final, assert_never, final
 
 from msgspec import Struct
 
@@ -156,7 +156,7 @@ class DeleteGroup(Struct, frozen=True):
         return f"delete the interfaces of group {self.group}"
 
 
-Change: TypeAlias = (
+type Change = (
     AddAddress
     | DeleteAddress
     | AddRoute

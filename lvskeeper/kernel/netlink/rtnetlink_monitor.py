@@ -1,7 +1,7 @@
 """Receives the kernel's reports on changed links, addresses, routes and rules."""
 
 from collections.abc import Collection, Iterator
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -79,8 +79,8 @@ class RuleNews(Struct, frozen=True):
     gone: bool = False
 
 
-_Change: TypeAlias = LinkNews | AddressNews | RouteNews | RuleNews
-News: TypeAlias = _Change | Overrun
+type _Change = LinkNews | AddressNews | RouteNews | RuleNews
+type News = _Change | Overrun
 
 
 @final

@@ -13,12 +13,12 @@ import struct
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from struct import Struct
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.units import Address
 
-Reader: TypeAlias = Callable[[bytes], Iterator[tuple[Address, bytes]]]
+type Reader = Callable[[bytes], Iterator[tuple[Address, bytes]]]
 """Yields each address in a message with the MAC address that has it."""
 
 MAC_SIZE: Final = 6

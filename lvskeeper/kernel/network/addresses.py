@@ -10,7 +10,7 @@ import socket
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
-from typing import Any, Final, Literal, TypeAlias, TypeVar, final
+from typing import Any, Final, Literal, final
 
 from msgspec import Struct
 
@@ -44,9 +44,8 @@ _RTMGRP_IPV6_IFADDR: Final = 0x100
 _SKIP_STATISTICS: Final = 8
 """``RTEXT_FILTER_SKIP_STATS`` (linux/rtnetlink.h)."""
 
-PlacedAddress: TypeAlias = tuple[Address, str]
+type PlacedAddress = tuple[Address, str]
 """An address and the name of its device."""
-T = TypeVar("T")
 
 
 @final

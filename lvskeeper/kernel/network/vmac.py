@@ -9,7 +9,7 @@ interface's MAC for the virtual address. The old values are restored with the la
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -19,7 +19,7 @@ from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 from lvskeeper.kernel.system.sysctls import ROOT, Finding, Requirement, State
 from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
 
-Device: TypeAlias = AddMacvlan | AddIpvlan
+type Device = AddMacvlan | AddIpvlan
 """A device, described by the change that creates it."""
 
 _ALL: Final = "net/ipv4/conf/all/rp_filter"

@@ -17,7 +17,7 @@ import socket
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from struct import Struct
-from typing import Final, Self, TypeAlias, final
+from typing import Final, Self, final
 
 from lvskeeper.core.vrrp.wire.packet import AH, GROUP4, GROUP6, LOCAL_TTL, VRRP
 from lvskeeper.core.vrrp.wire.validate import Received, Reject, received_ipv4, received_ipv6
@@ -48,7 +48,7 @@ _MREQ6: Final = Struct("@16si")
 _PKTINFO6: Final = Struct("@16si")
 _ANCILLARY_SPACE: Final = socket.CMSG_SPACE(_INT.size) + socket.CMSG_SPACE(_PKTINFO6.size)
 
-_Ancillary: TypeAlias = tuple[tuple[int, int, bytes], ...]
+type _Ancillary = tuple[tuple[int, int, bytes], ...]
 
 _OPEN_HINTS: Final = {
     errno.EPERM: "Run it as root, or with CAP_NET_RAW.",

@@ -13,7 +13,7 @@ import os
 import re
 import socket
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.fullnat.nft_parts import FAMILY, TABLE
 from lvskeeper.core.fullnat.table_content import Content, parse_listing
@@ -49,7 +49,7 @@ _GENERATION_ID: Final = 1
 """``NFTA_GEN_ID``, a big-endian 32-bit number."""
 
 
-RunProgram: TypeAlias = Callable[[Sequence[str], bytes, float], Awaitable[tuple[int, bytes, str]]]
+type RunProgram = Callable[[Sequence[str], bytes, float], Awaitable[tuple[int, bytes, str]]]
 """Runs a program with standard input, and kills it after so many seconds.
 
 Returns its exit status, standard output and standard error. Raises ``TimeoutError`` and

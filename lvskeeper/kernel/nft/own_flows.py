@@ -7,7 +7,7 @@ flows that get no conntrack entry are treated that way.
 from collections.abc import Collection, Iterable, Iterator
 from itertools import product
 from struct import unpack
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.kernel.network.neighbour_table import Neighbour
@@ -23,7 +23,7 @@ _FAMILIES: Final = {4: ("ip", "ipv4_addr", "ttl"), 16: ("ip6", "ipv6_addr", "hop
 _NOTING: Final = "size 8192; flags dynamic,timeout; timeout 3s;"
 _EXPIRING: Final = f"flags timeout; timeout {UNTRACKED_TIMEOUT}s;"
 
-Pattern: TypeAlias = tuple[int, int, Address, bool]
+type Pattern = tuple[int, int, Address, bool]
 """Protocol, port or 0, the source or destination if that is known, and whether the TTL is 255."""
 
 

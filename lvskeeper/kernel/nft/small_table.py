@@ -5,7 +5,7 @@ No socket owns it, because the kernel would refuse a saved ruleset that has a co
 
 import threading
 from collections.abc import Callable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.fullnat.nft_parts import removal
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -14,7 +14,7 @@ from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel_names import numbered
 
-Text: TypeAlias = str | Callable[[], str]
+type Text = str | Callable[[], str]
 """The text of a table, or a function that builds a long text on demand."""
 
 

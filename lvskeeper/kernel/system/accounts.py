@@ -6,12 +6,10 @@ import pwd
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar, final
+from typing import Final, NamedTuple, final
 
 LOOKUP_TIMEOUT: Final = 3.0
 """Seconds that a directory service gets to answer."""
-
-T = TypeVar("T")
 
 
 @final
@@ -23,7 +21,7 @@ class Account(NamedTuple):
     groups: Sequence[int]
 
 
-def run_lookup(lookup: Callable[[], T]) -> T:
+def run_lookup[T](lookup: Callable[[], T]) -> T:
     """Return the result of *lookup*, or raise its ``LookupError``; or raise ``TimeoutError``."""
     answers: list[T | LookupError] = []
 

@@ -2,9 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar, final
-
-T = TypeVar("T")
+from typing import Any, final
 
 
 @final
@@ -13,7 +11,7 @@ class _Loop(asyncio.SelectorEventLoop):
         """Do nothing: asyncio would try to close a half-built loop, and print a traceback."""
 
 
-def run_in_own_loop(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+def run_in_own_loop[T](work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Like :func:`asyncio.run`, but a lack of descriptors only raises ``OSError``."""
     with asyncio.Runner(loop_factory=_Loop) as runner:
         return runner.run(work())

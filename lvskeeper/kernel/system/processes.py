@@ -10,7 +10,7 @@ import os
 import socket
 from enum import IntEnum
 from struct import Struct
-from typing import Final, Self, TypeAlias, final
+from typing import Final, Self, final
 
 import msgspec
 
@@ -83,7 +83,7 @@ class Exited(msgspec.Struct, frozen=True):
     pid: int
 
 
-ProcessEvent: TypeAlias = Forked | Renamed | Exited
+type ProcessEvent = Forked | Renamed | Exited
 
 
 @final

@@ -2,12 +2,10 @@
 
 import os
 from collections.abc import Callable, Iterable
-from typing import Final, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 
-class RenewedFiles(Generic[T]):
+class RenewedFiles[T]:
     """The result of *read*, made again when one of *paths* changes; empty paths are left out.
 
     It polls, because inotify misses the swap of a symbolic link further up in a path.

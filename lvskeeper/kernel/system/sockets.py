@@ -4,7 +4,7 @@ import socket
 from collections.abc import Callable, Iterable
 from functools import cache
 from struct import Struct
-from typing import Final, TypeAlias
+from typing import Final
 lazy import ctypes
 
 SO_ATTACH_FILTER: Final = 26
@@ -12,7 +12,7 @@ SO_SNDBUFFORCE: Final = 32
 SO_RCVBUFFORCE: Final = 33
 SO_TIMESTAMPNS: Final = 35
 
-Instruction: TypeAlias = tuple[int, int, int, int]
+type Instruction = tuple[int, int, int, int]
 """Operation, jumps if true and if false, operand (``struct sock_filter``)."""
 
 LOAD, LOAD_BYTE, AND, EQUAL, JUMP, RETURN = 0x20, 0x30, 0x54, 0x15, 0x05, 0x06

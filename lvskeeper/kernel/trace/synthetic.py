@@ -13,7 +13,7 @@ import time
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Final, Self, TypeVar, final
+from typing import Any, Final, Self, final
 
 from lvskeeper.core.trace.steps import SYNTHETIC_DEVICE, Endpoint
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -21,8 +21,6 @@ from lvskeeper.kernel.netlink.iproute import pyroute2, with_route
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.system.namespace import change_namespace
 from lvskeeper.units import Address, format_address, parse_address
-
-Result = TypeVar("Result")
 
 ADDRESSES: Final = {
     4: parse_address("198.18.255.1"),
@@ -100,7 +98,7 @@ class SyntheticClient:
                 endpoint.connect((format_address(self._service.address), self._service.port))
                 time.sleep(CLOSE_DELAY)
 
-    def _inside(self, work: Callable[[], Result]) -> Result:
+    def _inside[Result](self, work: Callable[[], Result]) -> Result:
         def step_in() -> Result:
             change_namespace(self._namespace)
             return work()
@@ -197,7 +195,7 @@ async def _remove_link(route: Any) -> None:
         await route.link("del", index=socket.if_nametoindex(SYNTHETIC_DEVICE))
 
 
-def _with_route(work: Callable[[Any], Awaitable[Result]]) -> Result:
+def _with_route[Result](work: Callable[[Any], Awaitable[Result]]) -> Result:
     """Do *work* with a netlink socket in the network namespace of this thread."""
     return with_route(work, "cannot set up a client", TIMEOUT)
 
@@ -220,7 +218,7 @@ def _hardware_address(device: str) -> str:
     return address.hex(":")
 
 
-def _in_thread(work: Callable[[], Result]) -> Result:
+def _in_thread[Result](work: Callable[[], Result]) -> Result:
     """Return the result of *work* in a new thread, which may change its namespace."""
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(work).result()

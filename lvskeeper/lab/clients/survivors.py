@@ -11,7 +11,7 @@ import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
-from typing import Final, Self, TypeAlias, final
+from typing import Final, Self, final
 
 from lvskeeper.lab.clients.longlived import LongLived, connect_in
 from lvskeeper.lab.netns import Namespace, inside
@@ -322,7 +322,7 @@ class Datagrams:
                 )
 
 
-Connection: TypeAlias = Chatty | Datagrams | Idle | Stream | Upload
+type Connection = Chatty | Datagrams | Idle | Stream | Upload
 
 
 def _listen(port: int) -> socket.socket:

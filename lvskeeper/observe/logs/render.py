@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from enum import Enum
-from typing import Final, Protocol, TextIO, TypeAlias, cast, final
+from typing import Final, Protocol, TextIO, cast, final
 
 lazy from structlog.typing import EventDict, Processor, WrappedLogger
 
@@ -22,7 +22,7 @@ from lvskeeper.units import escape_controls
 lazy from lvskeeper.observe.logs import keepalived_log
 lazy from lvskeeper.observe.logs.keepalived_log import Line
 
-Emit: TypeAlias = Callable[[Event], None]
+type Emit = Callable[[Event], None]
 """A function that logs an event."""
 
 LEVEL_NAMES: Final = {

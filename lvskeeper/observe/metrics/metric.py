@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterable
 from enum import Enum
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -50,8 +50,8 @@ class Histogram(Struct, frozen=True):
     total: float
 
 
-Value: TypeAlias = float | Histogram
-Sample: TypeAlias = tuple[tuple[str, ...], Value]
+type Value = float | Histogram
+type Sample = tuple[tuple[str, ...], Value]
 """The labels, and the value."""
 
 

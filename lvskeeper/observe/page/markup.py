@@ -1,10 +1,10 @@
 """Build HTML from elements, so that names from a configuration cannot inject markup."""
 
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 from xml.etree.ElementTree import Element, tostring
 
-Child: TypeAlias = Element | str | None
+type Child = Element | str | None
 
 _GOOD: Final = frozenset({"MASTER", "up", "UP", "ok"})
 _CALM: Final = frozenset({"BACKUP", "REPLICA", "replica", "idle"})

@@ -5,7 +5,7 @@ between both are reported to the operator.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 from msgspec.structs import astuple, replace
@@ -20,7 +20,7 @@ KERNEL_UPDATE_TIMEOUT: Final = 1.0
 LOCAL_ROUTE: Final = "local route"
 """Shown instead of an interface if a route assigns a whole network to this machine."""
 
-Traffic: TypeAlias = Mapping[str, Mapping[str, TrafficView]]
+type Traffic = Mapping[str, Mapping[str, TrafficView]]
 """Traffic by the name of the service and the name of the real server."""
 
 

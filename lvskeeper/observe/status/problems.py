@@ -1,6 +1,6 @@
 """What a role has failed to set up: the lines that ``status`` marks with PROBLEM."""
 
-from typing import TypeAlias, assert_never
+from typing import assert_never
 
 from lvskeeper.observe.events.catalogue import SysctlWrong, UpkeepFailed
 from lvskeeper.observe.events.vips import VipRefused
@@ -8,7 +8,7 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.sysctl_command import sysctl_command
 
-ProblemEvent: TypeAlias = UpkeepFailed | SysctlWrong | VipRefused | ProblemView
+type ProblemEvent = UpkeepFailed | SysctlWrong | VipRefused | ProblemView
 
 
 def view_problem(event: ProblemEvent) -> ProblemView:

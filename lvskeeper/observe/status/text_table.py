@@ -1,7 +1,7 @@
 """Format tables, ages and lists for a terminal."""
 
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -64,7 +64,7 @@ def in_words(names: Sequence[str], *, shown: int = 3) -> str:
     return f"{text} and {more} more" if more > 0 else text
 
 
-Rows: TypeAlias = Sequence[Sequence[str]]
+type Rows = Sequence[Sequence[str]]
 
 
 @final

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable
 from functools import cache, partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from msgspec import NODEFAULT, Struct, inspect
 from msgspec.structs import replace
@@ -82,7 +82,7 @@ SHOWN: Final = {
 _QUERY: Final = re.compile(r"(?<=\S)\?[^\s]*[^\s:,;]")
 """The query of a URL, which may have a token."""
 
-_Filter: TypeAlias = Callable[[Any], Any]
+type _Filter = Callable[[Any], Any]
 
 
 def public(snapshot: Snapshot) -> Snapshot:

@@ -1,7 +1,7 @@
 """Entries of addresses, routes and rules: what they come to, and what is refused where."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 from hypothesis import given
@@ -12,7 +12,7 @@ from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.config.values.vrrp_entries import address_entry, route_entry, rule_entry
 from lvskeeper.units import Address, parse_address
 
-EntryReader: TypeAlias = Callable[[Sequence[str]], dict[str, object]]
+type EntryReader = Callable[[Sequence[str]], dict[str, object]]
 
 FAMILY = "Use addresses of one family in each entry."
 ANY4 = Address(bytes(4))

@@ -6,7 +6,7 @@ Each operation is done once in peace, and then again and again, with another ans
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 from support.daemon.director_site import PORTS, Site, configuration, listening, site
@@ -37,7 +37,7 @@ LONG = (
     + configuration(PORTS[2], kind="FNAT", extra=COOKIES, vip="198.51.100.2")
 )  # fmt: skip
 
-Step: TypeAlias = Callable[[], Awaitable[object]]
+type Step = Callable[[], Awaitable[object]]
 
 
 @pytest.fixture(autouse=True)

@@ -7,7 +7,6 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 import pytest_asyncio
@@ -52,7 +51,6 @@ pytestmark = [
     pytest.mark.first_namespaces,
 ]
 
-News = TypeVar("News")
 FAST = ScriptSpec(interval=0.1, timeout=5)
 
 
@@ -78,7 +76,7 @@ class World:
     def process(self, name: str = "p") -> Status:
         return self.status(TrackKind.PROCESS, name)
 
-    def of(self, kind: type[News]) -> list[News]:
+    def of[News](self, kind: type[News]) -> list[News]:
         return [news for news in self.news if isinstance(news, kind)]
 
     async def until(self, condition: Callable[[], object], seconds: float = LIMIT) -> None:

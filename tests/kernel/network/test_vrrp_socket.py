@@ -6,7 +6,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import pytest
 from support.vrrp.two_hosts import (
@@ -48,7 +48,7 @@ VIP4, VIP6 = parse_address("192.0.2.100"), parse_address("2001:db8::100")
 GROUP4_OTHER = parse_address("224.0.0.180")
 PASSWORD = Authentication(AuthKind.PASS, b"s3cret")
 SIGNED = Authentication(AuthKind.AH, b"s3cret")
-Ends: TypeAlias = Callable[..., tuple[Sender, Receiver]]
+type Ends = Callable[..., tuple[Sender, Receiver]]
 QUIET = 0.1
 """Seconds in which nothing may arrive."""
 

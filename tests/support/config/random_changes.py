@@ -2,14 +2,14 @@
 
 from dataclasses import dataclass, field
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
 SIDE: Final = 20
 """Virtual servers beside the clients' virtual server; some of them come and go."""
 SCHEDULERS: Final = ("rr", "wrr", "lc", "wlc", "sh")
 
-Weights: TypeAlias = dict[str, int]
-Table: TypeAlias = dict[str, tuple[str, int, Weights]]
+type Weights = dict[str, int]
+type Table = dict[str, tuple[str, int, Weights]]
 """Scheduler, persistence and weights by service."""
 
 

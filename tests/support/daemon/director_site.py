@@ -6,7 +6,6 @@ import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import pytest
@@ -32,7 +31,6 @@ from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events.event import Event
 lazy from lvskeeper.observe.events.event_ring import ForwardedEvent
 
-C = TypeVar("C")
 PORTS = (8091, 8092, 8093)
 
 
@@ -128,7 +126,7 @@ class Site:
         assert self.task is not None
         await asyncio.wait_for(self.task, 20)
 
-    def component(self, kind: type[C]) -> C:
+    def component[C](self, kind: type[C]) -> C:
         (found,) = (each for each in self.director._reconciler.components if type(each) is kind)
         return found
 

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import combinations, product
 from random import Random
-from typing import Final, TypeAlias
+from typing import Final
 
-Row: TypeAlias = dict[str, str]
-Pair: TypeAlias = tuple[tuple[str, str], tuple[str, str]]
+type Row = dict[str, str]
+type Pair = tuple[tuple[str, str], tuple[str, str]]
 
 TRIES: Final = 60
 """Random rows for a pair, of which the one with the most new pairs is taken."""

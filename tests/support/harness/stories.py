@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import pytest
 
-Story: TypeAlias = Callable[[Path], None]
+type Story = Callable[[Path], None]
 """It gets an empty folder and raises where something is not as it should be."""
 
 

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from struct import iter_unpack, pack
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -53,9 +52,6 @@ from lvskeeper.netlink import (
     messages,
 )
 from lvskeeper.units import Address, format_address
-
-_Key = TypeVar("_Key")
-_Value = TypeVar("_Value")
 
 FAMILY = 0x2A
 EST_DEFAULT = 90
@@ -387,7 +383,7 @@ def _local(address: Address, conflicts: int, connections: int) -> bytes:
     )
 
 
-def _put(held: dict[_Key, _Value], key: _Key, value: _Value, *, add: bool) -> int:
+def _put[Key, Value](held: dict[Key, Value], key: Key, value: Value, *, add: bool) -> int:
     if add and key in held:
         return errno.EEXIST
     if not add and key not in held:

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TypeAlias, final
+from typing import final
 
 from lvskeeper.netlink import (
     ATTRIBUTE,
@@ -29,7 +29,7 @@ class Attribute:
     value: bytes | tuple[Attribute, ...]
 
 
-Attributes: TypeAlias = tuple[Attribute, ...]
+type Attributes = tuple[Attribute, ...]
 
 
 @final

@@ -17,14 +17,14 @@ from enum import Enum
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
 from itertools import chain, islice
 from struct import Struct
-from typing import Final, Self, TypeAlias, final
+from typing import Final, Self, final
 
 from support.waiting import LIMIT
 
 from lvskeeper.lab.netns import PREFIX, Namespace, inside
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, VIP_NETWORKS
 
-Address: TypeAlias = IPv4Address | IPv6Address
+type Address = IPv4Address | IPv6Address
 
 COUNT_LIMIT: Final = 100_000
 """Packets of one flood at most."""

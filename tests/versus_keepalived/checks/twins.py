@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from support.keepalived.config_dump import library
 from support.keepalived.program import pid_files
@@ -34,7 +34,7 @@ WAIT_TIMEOUT: Final = 15.0
 
 PATH: Final = {"PYTHONPATH": str(TESTS)}
 
-Table: TypeAlias = dict[str, dict[str, int]]
+type Table = dict[str, dict[str, int]]
 """The weight of each real server, by virtual server."""
 
 

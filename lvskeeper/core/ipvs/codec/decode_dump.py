@@ -8,7 +8,7 @@ attribute.
 
 from collections.abc import Iterable
 from struct import Struct, pack
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.ipvs.codec.decode import (
     FORWARDS,
@@ -51,8 +51,8 @@ _TUNNEL_KINDS: Final = frozenset(TunnelType)
 _MARKS: Final = {family: pack("=HHH2x", 6, 11, family) for family in Family}
 """The attribute with a destination's own family, by family."""
 
-_Form: TypeAlias = tuple[int, Forward]
-_Tail: TypeAlias = tuple[int, int, TunnelType, int, int]
+type _Form = tuple[int, Forward]
+type _Tail = tuple[int, int, TunnelType, int, int]
 
 
 _ADDRESS_WORD: Final = header_word(1, 16)

@@ -9,7 +9,7 @@ message of each length shows where the values are, and the others are unpacked i
 from collections.abc import Callable, Iterable, Sequence
 from operator import itemgetter
 from struct import Struct
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
 from lvskeeper.netlink import HEADER, NLMSG_MIN_TYPE, PAYLOAD, CodecError, messages, walk
 
@@ -39,13 +39,13 @@ _BYTES: Final = frozenset({ADDRESS, PORT, TUNNEL_PORT})
 """Attributes in network byte order, which stay bytes."""
 _INTEGERS: Final = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
-Row: TypeAlias = tuple[Any, ...]
+type Row = tuple[Any, ...]
 """A real server: its address in 16 bytes and its port in 2, the wanted attributes, its address
 family (empty if the kernel leaves it out), then its counters or totals if they are wanted."""
 
-_Field: TypeAlias = tuple[int, int, str]
+type _Field = tuple[int, int, str]
 """Start, end and format of a value."""
-_Layout: TypeAlias = tuple[Struct, Callable[[Row], Row] | None]
+type _Layout = tuple[Struct, Callable[[Row], Row] | None]
 """The format of a message, and the function that puts its values into the order of a row."""
 
 

@@ -17,7 +17,7 @@ IPVS lists only a small table in time. For a large one, the roles show which ent
 
 from collections.abc import Callable, Container, Iterable, Mapping
 from math import inf
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct, field
 
@@ -42,7 +42,7 @@ PRECISION: Final = 2.0
 UNACKNOWLEDGED_TIMEOUT: Final = 300
 """Seconds. A copy from a peer with conntrack's default has this if data was on its way."""
 
-_Key: TypeAlias = tuple[DestKey, DestKey]
+type _Key = tuple[DestKey, DestKey]
 
 
 @final

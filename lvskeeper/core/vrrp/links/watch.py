@@ -8,7 +8,7 @@ methods for what arrives and what it has sent.
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from math import inf
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.links.comparison import Rival
 from lvskeeper.core.vrrp.links.copies import AdvertCopies
@@ -59,7 +59,7 @@ class Deliver(NamedTuple):
     source: Address
 
 
-Effect: TypeAlias = Send | Probe | Ping | Apply | Deliver
+type Effect = Send | Probe | Ping | Apply | Deliver
 
 
 @final

@@ -5,7 +5,7 @@ The first four are work for the kernel, :class:`RecheckTimer` is work for the ev
 counters.
 """
 
-from typing import TypeAlias, final
+from typing import final
 
 from msgspec import Struct
 
@@ -239,7 +239,7 @@ class GroupChanged(Struct, frozen=True):
     new: State
 
 
-Effect: TypeAlias = (
+type Effect = (
     SendAdvert
     | HoldAddresses
     | ReleaseAddresses

@@ -1,6 +1,6 @@
 """Events that a VRRP instance handles: one class per event."""
 
-from typing import TypeAlias, final
+from typing import final
 
 from msgspec import Struct
 
@@ -157,7 +157,7 @@ class Reconfigured(Struct, frozen=True):
     """Whether it is a member of a sync group now."""
 
 
-Event: TypeAlias = (
+type Event = (
     Started
     | Stopped
     | AdvertHeard

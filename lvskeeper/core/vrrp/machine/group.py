@@ -13,7 +13,7 @@ small one.
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from math import inf
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
@@ -43,9 +43,9 @@ class MemberCondition(NamedTuple):
     """The faults that it has because of other members."""
 
 
-MemberEvents: TypeAlias = list[tuple[MemberCondition, ev.Event]]
+type MemberEvents = list[tuple[MemberCondition, ev.Event]]
 """Events for all members in a condition."""
-Rule: TypeAlias = Callable[["SyncGroup"], MemberEvents]
+type Rule = Callable[[SyncGroup], MemberEvents]
 
 
 @final

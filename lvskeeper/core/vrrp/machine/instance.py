@@ -28,7 +28,7 @@ with its reason. The additions of lvskeeper are:
 
 from collections.abc import Callable, Iterable
 from math import inf, isfinite
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, final
 
 from msgspec import Struct
 
@@ -45,7 +45,7 @@ from lvskeeper.core.vrrp.tracking.priority import PrioritySum, TrackingResult, e
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address
 
-Handler: TypeAlias = Callable[[InstanceState, Any, float], None]
+type Handler = Callable[[InstanceState, Any, float], None]
 """``Any``, because the table pairs each handler with the event classes that it accepts."""
 
 

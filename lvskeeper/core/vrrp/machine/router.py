@@ -18,7 +18,7 @@ meanwhile.
 
 from collections.abc import Collection, Iterable, Mapping
 from math import inf
-from typing import NamedTuple, TypeAlias, final
+from typing import NamedTuple, final
 
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.machine import events as ev
@@ -40,8 +40,8 @@ from lvskeeper.core.vrrp.tracking.priority import (
 from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.units import NO_ADDRESS, Address
 
-Effects: TypeAlias = list[fx.Effect]
-Faults: TypeAlias = Mapping[InstanceKey, Iterable[Fault]]
+type Effects = list[fx.Effect]
+type Faults = Mapping[InstanceKey, Iterable[Fault]]
 
 
 @final

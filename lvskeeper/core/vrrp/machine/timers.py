@@ -6,7 +6,7 @@ The timers follow RFC 3768 6.1 and RFC 5798 6.1, as keepalived implements them.
 from collections.abc import Hashable
 from heapq import heapify, heappop, heappush, heapreplace
 from math import inf
-from typing import Generic, NamedTuple, TypeVar, final
+from typing import NamedTuple, final
 
 from lvskeeper.units import NO_ADDRESS, Address
 
@@ -52,11 +52,8 @@ class Silence(NamedTuple):
     has_resigned: bool = False
 
 
-Key = TypeVar("Key", bound=Hashable)
-
-
 @final
-class Deadlines(Generic[Key]):
+class Deadlines[Key: Hashable]:
     """The earliest of many deadlines; moving a deadline to a later time costs almost nothing."""
 
     __slots__ = ("_heap", "_live", "_serial", "_set")

@@ -5,7 +5,7 @@ The kernel reports each change of links and addresses. The list is read again on
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
-from typing import Final, Literal, TypeAlias, final
+from typing import Final, Literal, final
 
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import LocalAddressSpec
@@ -27,8 +27,8 @@ from lvskeeper.units import Address, format_address
 REREAD_DELAY: Final = 0.1
 """Seconds. Pause between a change of addresses and the next read: changes come in groups."""
 
-AddressChange: TypeAlias = Literal["added", "restored", "removed"]
-Make: TypeAlias = Callable[[Iterable[PlacedAddress]], Awaitable[AddressOutcome]]
+type AddressChange = Literal["added", "restored", "removed"]
+type Make = Callable[[Iterable[PlacedAddress]], Awaitable[AddressOutcome]]
 
 
 @final

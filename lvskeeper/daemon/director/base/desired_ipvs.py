@@ -6,7 +6,7 @@ These are plain functions of values, for the IPVS process and for ``lvskeeper pl
 from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from types import MappingProxyType
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -41,7 +41,7 @@ from lvskeeper.daemon.director.base.state_file import LastKnownHealth
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.units import Address
 
-LocalPools: TypeAlias = dict[str, LocalPool]
+type LocalPools = dict[str, LocalPool]
 """The local-address groups by name, split by family in advance because that is slow."""
 
 

@@ -6,7 +6,7 @@ These are plain functions of values, for the IPVS process and for ``lvskeeper pl
 from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from itertools import product
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -31,7 +31,7 @@ from lvskeeper.daemon.specs.director import (
 )
 from lvskeeper.units import Address
 
-Measured: TypeAlias = Mapping[ServiceKey, tuple[int, int]]
+type Measured = Mapping[ServiceKey, tuple[int, int]]
 """By service, the smallest MSS in bytes and the smallest window scale of its real servers."""
 
 EMPTY: Final = Ruleset()

@@ -1,7 +1,7 @@
 """Computes the capacity of the local-address groups in a configuration; plain functions."""
 
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.core.fullnat.capacity import Place, Room
 from lvskeeper.core.fullnat.pools import FIRST_PORT, LAST_PORT
@@ -9,7 +9,7 @@ from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 
-Places: TypeAlias = dict[ServiceKey, dict[DestKey, tuple[Place, int]]]
+type Places = dict[ServiceKey, dict[DestKey, tuple[Place, int]]]
 """By service and destination: the :class:`Place` (pool and port range), and the number of LIPs."""
 
 

@@ -2,12 +2,12 @@
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import TypeAlias, final
+from typing import final
 
 from lvskeeper.daemon.runtime.retry import Retrying
 from lvskeeper.daemon.specs.director import DirectorSpec
 
-Step: TypeAlias = Callable[[DirectorSpec], Awaitable[None]]
+type Step = Callable[[DirectorSpec], Awaitable[None]]
 """A step must depend on the spec alone, or a retry would restore an outdated health state."""
 
 

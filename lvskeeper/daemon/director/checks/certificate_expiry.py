@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from math import inf
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool import Pool
@@ -19,7 +19,7 @@ DAY: Final = 86_400.0
 MAX_CERTIFICATES: Final = 8
 """Certificates per check that are remembered: a server may use several in turn."""
 
-_Id: TypeAlias = tuple[str, DestKey, Checker]
+type _Id = tuple[str, DestKey, Checker]
 
 
 @final

@@ -12,7 +12,7 @@ from functools import partial
 from itertools import chain, islice
 from math import inf
 from time import monotonic
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.health.agent import AgentState
 from lvskeeper.core.health.checker import SILENT_INTERVALS, Checker
@@ -59,8 +59,8 @@ SILENCE_SCAN_INTERVAL: Final = 0.5
 MAX_CHECKS_PER_SCAN: Final = 1000
 """Most checks that one search examines; the next search continues with the rest."""
 
-OnOffer: TypeAlias = Callable[[str, DestKey, TcpOffer], None]
-OnEffects: TypeAlias = Callable[[str, list[PoolEffect[DestKey]]], None]
+type OnOffer = Callable[[str, DestKey, TcpOffer], None]
+type OnEffects = Callable[[str, list[PoolEffect[DestKey]]], None]
 
 
 @final

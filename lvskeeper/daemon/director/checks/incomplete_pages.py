@@ -1,7 +1,7 @@
 """Logs pages of a wrong length; as in keepalived, they do not fail the check."""
 
 from collections.abc import Mapping
-from typing import TypeAlias, final
+from typing import final
 
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool import Pool
@@ -9,7 +9,7 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
 
-_Id: TypeAlias = tuple[str, DestKey, Checker]
+type _Id = tuple[str, DestKey, Checker]
 
 
 @final

@@ -2,7 +2,7 @@
 
 from collections import deque
 from collections.abc import Iterable
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.health.spec import CheckSpec, Phase, ProbeResult
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
@@ -12,7 +12,7 @@ MAX_NOTED: Final = 4000
 """Number of recent probes, and of failed probes, that the flight recorder keeps."""
 GOOD: Final = (Phase.DONE, Phase.SILENT)
 """Final phases of a probe that found no failure of the server or of the director."""
-ProbeNote: TypeAlias = tuple[float, CheckSpec, ProbeResult]
+type ProbeNote = tuple[float, CheckSpec, ProbeResult]
 
 
 @final

@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import partial
 from math import inf
-from typing import ClassVar, Final, Generic, TypeVar, override
+from typing import ClassVar, Final, override
 
 from msgspec.structs import replace
 
@@ -53,11 +53,7 @@ SHARE: Final = 0.05
 """Largest share of time for each of these checks, also while BGP changes routes all the time."""
 
 
-P = TypeVar("P", bound=ProgramSet)
-T = TypeVar("T")
-
-
-class AttachedPrograms(Component, Generic[P]):
+class AttachedPrograms[P: ProgramSet](Component):
     """Loads the eBPF programs of a keyword, and attaches them in place of earlier ones."""
 
     PROGRAMS: type[P]
@@ -214,7 +210,7 @@ class AttachedPrograms(Component, Generic[P]):
     def _on_attached(self, devices: int) -> None:
         """React after programs were attached; *devices* is how many devices need them."""
 
-    def _use(self, what: str, work: Callable[[P], T]) -> T | None:
+    def _use[T](self, what: str, work: Callable[[P], T]) -> T | None:
         """Return the result of *work*; ``None`` without programs, or after reporting a failure."""
         loaded = self._loaded
         return None if loaded is None else self._retrying.attempt(what, lambda: work(loaded))

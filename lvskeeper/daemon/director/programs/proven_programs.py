@@ -8,7 +8,8 @@ from typing import ClassVar, Final, override
 from lvskeeper.core.fullnat.handshakes import FAILED, FAMILIES, PASSED, Bypasses, Proof, table_text
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.base.component import Director, Job
-from lvskeeper.daemon.director.programs.attached_programs import SHARE, AttachedPrograms, P
+from lvskeeper.daemon.director.programs.attached_programs import SHARE, AttachedPrograms
+from lvskeeper.kernel.bpf.program_set import ProgramSet
 from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel_names import numbered
@@ -28,7 +29,7 @@ _OTHER_WAY: Final = ProblemView.of(
 )
 
 
-class ProvenPrograms(AttachedPrograms[P]):
+class ProvenPrograms[P: ProgramSet](AttachedPrograms[P]):
     """Counts the handshakes of real servers, and reports those that miss the programs."""
 
     PROOF: ClassVar[Proof]

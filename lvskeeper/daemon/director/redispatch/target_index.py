@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -36,7 +36,7 @@ class PoolMember(NamedTuple):
     """The port of the virtual server for which the target stands; 0 for all."""
 
 
-Route: TypeAlias = tuple[Address, DestKey]
+type Route = tuple[Address, DestKey]
 """The VIP and the server of a :class:`Handshake`."""
 
 

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.fullnat.timed_sets import CLOCK_TOLERANCE
 from lvskeeper.core.ipvs.types import DestKey
@@ -22,9 +22,9 @@ MAX_SAMPLE: Final = 200
 NUDGE_INTERVAL: Final = 0.6
 """Seconds between two nudges of a client. They get lost, and Linux answers only two a second."""
 
-Waiting: TypeAlias = dict[Handshake, float]
+type Waiting = dict[Handshake, float]
 """When the last SYN of each handshake was sent."""
-Services: TypeAlias = Mapping[Handshake, Sequence[DestKey]]
+type Services = Mapping[Handshake, Sequence[DestKey]]
 """The services that each handshake may belong to; none if its path shows no VIP."""
 
 

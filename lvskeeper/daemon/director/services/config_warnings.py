@@ -3,7 +3,7 @@
 import os
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from lvskeeper.core.ipvs.cpu_placement import uncovered
 from lvskeeper.core.ipvs.dialect import Dialect
@@ -26,7 +26,7 @@ RESERVED: Final = "net/ipv4/vs/reserve_core"
 SHOWN: Final = 5
 """Most virtual servers that one event names."""
 
-_Given: TypeAlias = Callable[[VirtualServerSpec], bool]
+type _Given = Callable[[VirtualServerSpec], bool]
 
 
 def _cookies(given: Callable[[SynProxySpec], bool]) -> _Given:

@@ -11,7 +11,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Container, Mapping, Sequence
 from math import inf
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.open_connections import Open, silence_of, together
@@ -46,7 +46,7 @@ LISTING_SHARE: Final = 0.2
 _REUSE: Final = Requirement(RESCHEDULES.name, 3, "a reused port leads to a drained server")
 """With DR and TUN, a new connection otherwise follows a closed one from the same port."""
 
-Draining: TypeAlias = Sequence[tuple[VirtualServerSpec, Sequence[DestKey]]]
+type Draining = Sequence[tuple[VirtualServerSpec, Sequence[DestKey]]]
 
 
 class _Listed(NamedTuple):

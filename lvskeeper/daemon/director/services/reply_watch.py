@@ -6,7 +6,7 @@ Only replies that pass through the director are counted: NAT and FULLNAT.
 import asyncio
 import time
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.ipvs.codec.decode_rows import ACTIVE, FORWARD, RowReader
 from lvskeeper.core.ipvs.silence import Found, SilenceDetector, Traffic
@@ -34,7 +34,7 @@ _OUT: Final = Traffic._fields.index("packets_out")
 _METHOD_MASK: Final = 7
 """``IP_VS_CONN_F_FWD_MASK``."""
 
-Server: TypeAlias = tuple[ServiceKey, DestKey]
+type Server = tuple[ServiceKey, DestKey]
 
 
 @final

@@ -11,7 +11,7 @@ import signal
 from collections.abc import Callable
 from math import inf
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.sync.spec import StateSyncSpec
 from lvskeeper.core.sync.transfer.conntrackd import Figures, Link, Mode, Paths, Request, render
@@ -40,7 +40,7 @@ PAUSES: Final = (1.0, 60.0)
 LOG_LIMIT: Final = 1 << 20
 POLL_INTERVAL: Final = 0.02
 
-Starter: TypeAlias = Callable[[Path, Path], int]
+type Starter = Callable[[Path, Path], int]
 """Starts conntrackd with a configuration and a log file; returns its process id."""
 
 

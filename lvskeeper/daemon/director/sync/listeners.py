@@ -2,15 +2,13 @@
 
 import asyncio
 import contextlib
-from typing import TypeVar, final
+from typing import final
 
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.conntrack.copy_events import DeletedCopies, WrittenCopies
 from lvskeeper.kernel.ipvs.proc import count_packets
 from lvskeeper.kernel.network.ip_signs import MAX_WATCHED, TrafficTap
 from lvskeeper.units import Address
-
-_Listener = TypeVar("_Listener", WrittenCopies, DeletedCopies)
 
 
 def _virtual_addresses(spec: DirectorSpec) -> tuple[set[Address], bool]:
@@ -83,7 +81,9 @@ class CopyEvents:
         return self._deleted is not None and self._deleted.take()
 
 
-def _follow(listener: _Listener | None, wanted: type[_Listener] | None) -> _Listener | None:
+def _follow[Listener: (WrittenCopies, DeletedCopies)](
+    listener: Listener | None, wanted: type[Listener] | None
+) -> Listener | None:
     if wanted is not None:
         with contextlib.suppress(OSError):
             return listener or wanted()

@@ -2,13 +2,13 @@
 
 from collections.abc import Callable
 from math import inf
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.observe.events import state_sync as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
 
-Held: TypeAlias = tuple[int, int]
+type Held = tuple[int, int]
 """Packets of real servers and of clients that were held since the table was created."""
 
 NOTHING: Final[Held] = (0, 0)

@@ -7,7 +7,7 @@ the address until a master of the new instance has it.
 
 import time
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple, TypeAlias, final, override
+from typing import Final, NamedTuple, final, override
 lazy import asyncio
 
 from msgspec.structs import replace
@@ -27,7 +27,7 @@ from lvskeeper.observe.events.vips import VipMoving
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
-OnLink: TypeAlias = tuple[str, Address]
+type OnLink = tuple[str, Address]
 """The interface of an instance, and one of its addresses."""
 
 

@@ -10,7 +10,7 @@ import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 import msgspec
 from msgspec import Struct, field
@@ -41,7 +41,7 @@ STATE_FILE: Final = "router.json"
 VMAC_METRIC: Final = 32768
 """Of the route to a network on a virtual device. The route on the interface below it must win, or
 the virtual address would be the source, and network managers give that one a metric too."""
-AddressName: TypeAlias = tuple[Address, int, str]
+type AddressName = tuple[Address, int, str]
 
 
 @final

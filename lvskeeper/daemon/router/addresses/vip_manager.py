@@ -5,7 +5,7 @@ from collections.abc import Hashable, Iterable, Iterator, Mapping
 from itertools import chain
 from math import inf
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind, Occasion
@@ -43,7 +43,7 @@ ROUTE_CHECK_DELAY: Final = 0.1
 FENCE_SHARE: Final = 3
 """How often a fenced address is refreshed in its lifetime."""
 
-Changed: TypeAlias = Mapping[AddressName, int]
+type Changed = Mapping[AddressName, int]
 """Addresses that were added or removed, with the netlink port of the program that did it."""
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from math import inf
-from typing import Final, TypeAlias, final
+from typing import Final, final
 
 from msgspec import Struct
 
@@ -16,7 +16,7 @@ from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddRoute, Add
 MAX_RETRY_DELAY: Final = 10.0
 """Longest time between two retries, in seconds; interface and address changes also cause one."""
 
-Held: TypeAlias = HeldAddress | Route | Rule
+type Held = HeldAddress | Route | Rule
 
 
 @final

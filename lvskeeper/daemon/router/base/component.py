@@ -5,7 +5,7 @@ import os
 import socket
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 
@@ -31,7 +31,7 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.status.problems import ProblemEvent
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 
-DirectorMessage: TypeAlias = DirectorHeartbeat | ServiceStates | Readiness
+type DirectorMessage = DirectorHeartbeat | ServiceStates | Readiness
 """What the supervisor passes on from the IPVS process."""
 
 

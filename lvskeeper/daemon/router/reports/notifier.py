@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterator
-from typing import Final, Literal, TypeAlias, assert_never, final
+from typing import Final, Literal, assert_never, final
 
 import msgspec
 from msgspec.structs import replace
@@ -31,7 +31,7 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import NotifyRunView
 
-Kind: TypeAlias = Literal["INSTANCE", "GROUP"]
+type Kind = Literal["INSTANCE", "GROUP"]
 
 STOPPED: Final = "STOP"
 DELETED: Final = "DELETED"

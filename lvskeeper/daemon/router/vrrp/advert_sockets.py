@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping
-from typing import Final, NamedTuple, TypeAlias, final
+from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
@@ -25,7 +25,7 @@ BATCH_DELAY: Final = 0.002
 MIN_BATCHED_INTERVAL: Final = 0.1
 """Seconds. With a shorter advert interval, that delay would matter."""
 
-Reader: TypeAlias = Callable[[SocketKey, Receiver], int]
+type Reader = Callable[[SocketKey, Receiver], int]
 """Reads the waiting packets, and returns their number."""
 
 

@@ -220,7 +220,7 @@ def test_the_cases_cover_the_table() -> None:
 ILLEGAL = [
     (state, kind)
     for state in State
-    for kind in get_args(ev.Event)
+    for kind in get_args(ev.Event.__value__)
     if (state, kind) not in TRANSITIONS
 ]
 

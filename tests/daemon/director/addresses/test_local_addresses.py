@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from support.networks.fullnat_net import DIRECTOR, OTHER_LIP4, SERVER4, STAND_IN, VIP4, Network, run
@@ -27,7 +26,6 @@ table inet sources {{
   }}
 }}
 """
-_Result = TypeVar("_Result")
 
 
 def pool(*lips: str, device: str = "back") -> list[PoolSpec]:
@@ -44,8 +42,8 @@ class Site:
         self.host = HostAddresses()
         self.keeper = LocalAddresses(self.events.append, self.host, ())
 
-    def do(self, work: Callable[[], Awaitable[_Result]]) -> _Result:
-        async def main() -> _Result:
+    def do[Result](self, work: Callable[[], Awaitable[Result]]) -> Result:
+        async def main() -> Result:
             return await work()
 
         with self.net.inside(DIRECTOR):

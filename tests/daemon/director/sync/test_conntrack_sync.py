@@ -11,7 +11,7 @@ import tempfile
 import time
 from collections.abc import AsyncIterator, Coroutine, Iterator
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import pytest
 from msgspec.structs import replace
@@ -68,8 +68,6 @@ from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.views.director import StateSyncView
 from lvskeeper.units import parse_address
 
-E = TypeVar("E", bound=Event)
-
 pytestmark = [
     pytest.mark.integration,
     pytest.mark.root,
@@ -122,7 +120,7 @@ class Side:
             servers, clients = map(table.counters().get, ("held_servers", "held_clients"))
         return None if servers is None or clients is None else (servers, clients)
 
-    def reported(self, kind: type[E]) -> list[E]:
+    def reported[E: Event](self, kind: type[E]) -> list[E]:
         """Return the events of one kind."""
         return [event for event in self.events if isinstance(event, kind)]
 
