@@ -17,7 +17,6 @@ from typing import IO, Any, Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.lab import warm
-from lvskeeper.lab.syscalls import setns
 
 PREFIX: Final = "lvsk"
 FOLDER: Final = Path("/run/netns")
@@ -88,7 +87,7 @@ def inside[Result](name: str, work: Callable[[], Result]) -> Result:
         try:
             descriptor = os.open(FOLDER / name, os.O_RDONLY | os.O_CLOEXEC)
             try:
-                setns(descriptor)
+                os.setns(descriptor)
             finally:
                 os.close(descriptor)
             results.append(work())

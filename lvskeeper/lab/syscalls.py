@@ -1,13 +1,9 @@
-"""The system calls for namespaces that Python 3.11 lacks. Each raises ``OSError`` if it fails."""
+"""The system calls for mounts, which Python lacks. Each raises ``OSError`` if it fails."""
 
 import ctypes
 import os
 from typing import Final
 
-CLONE_NEWNS: Final = 0x20000
-CLONE_NEWPID: Final = 0x20000000
-CLONE_NEWNET: Final = 0x40000000
-"""include/uapi/linux/sched.h"""
 MS_BIND: Final = 0x1000
 MS_REC: Final = 0x4000
 MS_SLAVE: Final = 0x80000
@@ -15,16 +11,6 @@ MS_SLAVE: Final = 0x80000
 MNT_DETACH: Final = 2
 
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
-
-
-def setns(descriptor: int) -> None:
-    """Move this thread into the namespace *descriptor*."""
-    _check("setns", _LIBC.setns(descriptor, 0))
-
-
-def unshare(flags: int) -> None:
-    """Move this thread into new namespaces."""
-    _check("unshare", _LIBC.unshare(flags))
 
 
 def mount(source: str, target: str, kind: str, flags: int = 0, options: str = "") -> None:

@@ -25,7 +25,7 @@ from typing import Any, Final, NoReturn
 from lvskeeper.kernel.bpf.toa_server import root_cgroup
 from lvskeeper.kernel.system.older_kernels import pidfd_open
 from lvskeeper.lab import warm
-from lvskeeper.lab.syscalls import CLONE_NEWNS, MS_REC, MS_SLAVE, mount, setns, umount, unshare
+from lvskeeper.lab.syscalls import MS_REC, MS_SLAVE, mount, umount
 
 PRELOADED: Final = (
     "cli.entry", "cli.main", "cli.commands.run", "config.load", "daemon.compile.director",
@@ -155,10 +155,10 @@ def _inherit(order: Mapping[str, Any], descriptors: Sequence[int]) -> None:
         (root_cgroup() / order["cgroup"] / "cgroup.procs").write_text("0")
     os.setpriority(os.PRIO_PROCESS, 0, order["nice"])
     for descriptor in descriptors[STREAMS:]:
-        setns(descriptor)
+        os.setns(descriptor)
     with Path("/run/netns", order["namespace"]).open("rb") as network:
-        setns(network.fileno())
-    unshare(CLONE_NEWNS)
+        os.setns(network.fileno())
+    os.unshare(os.CLONE_NEWNS)
     mount("", "/", "none", MS_SLAVE | MS_REC)
     umount("/sys")
     mount(order["namespace"], "/sys", "sysfs")

@@ -4,7 +4,6 @@ import asyncio
 import os
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Mapping
 from functools import partial
-from types import MappingProxyType
 from typing import Final, assert_never, final
 
 from msgspec.structs import replace
@@ -59,7 +58,7 @@ class ProbeRunner[Id: Hashable]:
         on_result: Callable[[Id, ProbeResult], None],
         *,
         limit: int = MAX_SOCKETS,
-        others: Mapping[CheckKind, Prober] = MappingProxyType({}),
+        others: Mapping[CheckKind, Prober] = frozendict(),
         batches: bool = True,
         on_unusable: OnUnusable = lambda _reasons: None,
     ) -> None:

@@ -129,7 +129,7 @@ def _paths(tls: Tls) -> list[str]:
 class TlsSession:
     """The TLS state of one connection, in memory. *name* is the server name to request.
 
-    None is resumed: each read of ``SSLObject.session`` leaks it in Python 3.11 (CPython gh-116810).
+    None is resumed: a resumed session does not show the certificate that the server has now.
     """
 
     __slots__ = ("established", "expires", "incoming", "object", "outgoing")

@@ -93,7 +93,9 @@ def measure(who: str, **settings: str) -> dict[str, tuple[int, int]]:
         for service in services:
             await service.start(lab, Path(folder))
         with balancer(lab, who, services, Path(folder), haproxy_text):
-            return await asyncio.gather(*map(case, services, (play for play, _ in CASES.values())))
+            return await asyncio.gather(
+                *map(case, services, (play for play, _ in CASES.values()), strict=True)
+            )
 
     with tempfile.TemporaryDirectory() as folder, network_of(services) as lab:
         results = inside(lab.client.name, lambda: asyncio.run(all_cases()))

@@ -89,7 +89,7 @@ def failures(who: str, method: str) -> list[Visits]:
         for_haproxy = partial(haproxy_text, tuned="tuned" in who)
         with balancer(lab, who, services, Path(folder), for_haproxy):
             hows = (how for _, how in CASES)
-            return await asyncio.gather(*map(case, services, hows))
+            return await asyncio.gather(*map(case, services, hows, strict=True))
 
     with tempfile.TemporaryDirectory() as folder, network_of(services) as lab:
         return run_with_servers(lab.client, real_servers(lab), services, all_cases)

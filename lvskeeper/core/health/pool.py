@@ -97,11 +97,11 @@ class Pool[K: Hashable]:
         threshold: int = 100,
         alpha: bool = False,
         sorry: bool = False,
-        priors: Mapping[K, bool] = MappingProxyType({}),
-        weights: Mapping[K, int] = MappingProxyType({}),
-        ordered: Mapping[K, int] = MappingProxyType({}),
+        priors: Mapping[K, bool] = frozendict(),
+        weights: Mapping[K, int] = frozendict(),
+        ordered: Mapping[K, int] = frozendict(),
         had_quorum: bool | None = None,
-        agents: Mapping[str, AgentState] = MappingProxyType({}),
+        agents: Mapping[str, AgentState] = frozendict(),
     ) -> None:
         """Create a pool at the time *now*.
 

@@ -3,10 +3,8 @@
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import NamedTuple, final
-lazy from email.header import Header
 lazy from email.headerregistry import Address
 lazy from email.message import EmailMessage
-lazy from email.policy import EmailPolicy
 lazy from email.utils import formatdate, make_msgid
 
 from lvskeeper.units import escape_controls
@@ -42,17 +40,7 @@ def compose(
     sender: MailAddress, recipients: Iterable[MailAddress], subject: str, body: str, host: str
 ) -> EmailMessage:
     """Return a mail with all headers; *host* is the name of this machine."""
-
-    class WholeSubject(EmailPolicy):
-        """Encodes a subject as a whole: Python 3.11 loses blanks between encoded parts."""
-
-        def fold_binary(self, name: str, value: str) -> bytes:
-            if name != "Subject" or value.isascii():
-                return super().fold_binary(name, value)
-            text = Header(str(value), "utf-8", header_name=name).encode(linesep=self.linesep)
-            return f"{name}: {text}{self.linesep}".encode()
-
-    message = EmailMessage(WholeSubject())
+    message = EmailMessage()
     message["Date"] = formatdate(localtime=True)
     message["From"] = Address(*sender)
     message["To"] = [Address(*recipient) for recipient in recipients]

@@ -6,7 +6,6 @@ and VRID. It continues if its version stays the same, and all its other settings
 
 from collections.abc import Hashable, Iterator, Mapping, Sequence
 from itertools import chain
-from types import MappingProxyType
 from typing import Final, Protocol
 
 from msgspec.structs import replace
@@ -137,7 +136,7 @@ def _addresses(
     words: str,
     old: Sequence[HeldAddress],
     new: Sequence[HeldAddress],
-    links: Mapping[str, str] = MappingProxyType({}),
+    links: Mapping[str, str] = frozendict(),
 ) -> Iterator[Change]:
     """Yield the change of each address; *links* has the interfaces below virtual devices.
 

@@ -7,9 +7,11 @@ import errno
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, Final
 
+lazy import pyroute2
+
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.bpf.objects import Hook
-from lvskeeper.kernel.netlink.iproute import pyroute2, with_route
+from lvskeeper.kernel.netlink.iproute import with_route
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.netlink.tc_codec import SIDES, Filter
 from lvskeeper.kernel_names import PREFIX, daemon_number, numbered
@@ -74,7 +76,7 @@ def detach(hook: Hook, devices: Iterable[int]) -> None:
         for device in devices:
             try:
                 await _detach(route, hook, device, places)
-            except pyroute2().NetlinkError as error:
+            except pyroute2.NetlinkError as error:
                 if error.code not in _GONE:
                     raise
 
@@ -115,7 +117,7 @@ async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) 
     """Attach *programs* to *device*; return its name if it cannot have them."""
     try:
         (link,) = await route.link("get", index=device)
-    except pyroute2().NetlinkError as error:
+    except pyroute2.NetlinkError as error:
         if error.code == errno.ENODEV:
             return ""  # the device was deleted, with its routes
         raise
@@ -123,7 +125,7 @@ async def _attach(route: Any, hook: Hook, programs: Sequence[int], device: int) 
         return str(link.get_attr("IFLA_IFNAME"))
     try:
         await route.tc("add", "clsact", device)
-    except pyroute2().NetlinkError as error:
+    except pyroute2.NetlinkError as error:
         if error.code != errno.EEXIST:
             raise
         _require_both_sides({device: link.get_attr("IFLA_IFNAME")})

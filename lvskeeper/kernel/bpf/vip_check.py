@@ -5,7 +5,6 @@ Without the programs, it is an ordinary check.
 """
 
 from collections.abc import Iterable, Mapping
-from types import MappingProxyType
 from typing import ClassVar, Final, final
 
 from lvskeeper.core.health.spec import ForwardingPath, Tunnel
@@ -28,7 +27,7 @@ _PROTOCOLS: Final = {Tunnel.IPIP: (4, 41), Tunnel.GRE: (47, 47), Tunnel.GUE: (17
 
 def give_marks(
     ways: Iterable[ForwardingPath],
-    before: Mapping[ForwardingPath, int] = MappingProxyType({}),
+    before: Mapping[ForwardingPath, int] = frozendict(),
     first: int = MARK + 1,
 ) -> dict[ForwardingPath, int]:
     """Return a mark for each path in *ways*, counting from *first*; paths in *before* keep theirs.

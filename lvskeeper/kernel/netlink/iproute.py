@@ -2,17 +2,13 @@
 
 import asyncio
 import gc
-import importlib
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+lazy import pyroute2
+
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.system.own_loop import run_in_own_loop
-
-
-def pyroute2() -> Any:
-    """Return the module."""
-    return importlib.import_module("pyroute2")
 
 
 def with_route[T](work: Callable[[Any], Awaitable[T]], failure: str, deadline: float | None) -> T:
@@ -20,15 +16,14 @@ def with_route[T](work: Callable[[Any], Awaitable[T]], failure: str, deadline: f
 
     Raises :class:`OperatorError` with the text *failure*, also after *deadline* seconds.
     """
-    library = pyroute2()
 
     async def run() -> T:
-        async with asyncio.timeout(deadline), library.AsyncIPRoute() as route:
+        async with asyncio.timeout(deadline), pyroute2.AsyncIPRoute() as route:
             return await work(route)
 
     try:
         return run_in_own_loop(run)
-    except (OSError, library.NetlinkError, library.NetlinkDecodeError) as error:
+    except (OSError, pyroute2.NetlinkError, pyroute2.NetlinkDecodeError) as error:
         reason = str(error) or "the kernel does not answer"
         raise OperatorError(f"{failure}: {reason}", status=ExitStatus.KERNEL) from error
     finally:

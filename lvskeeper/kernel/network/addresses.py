@@ -13,10 +13,11 @@ from contextlib import aclosing, suppress
 from typing import Any, Final, Literal, final
 
 from msgspec import Struct
+lazy import pyroute2
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.netlink.iproute import pyroute2, with_route
+from lvskeeper.kernel.netlink.iproute import with_route
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_changes import (
     AddAddress,
@@ -228,7 +229,7 @@ class AddressMonitor:
 
     async def _listen(self, route: Any) -> None:
         # Lost or unreadable messages count as a change too: the next list is complete.
-        with suppress(OSError, pyroute2().NetlinkError, pyroute2().NetlinkDecodeError):
+        with suppress(OSError, pyroute2.NetlinkError, pyroute2.NetlinkDecodeError):
             async with aclosing(route.get()) as news:
                 await anext(news, None)
         self._listening = self._route = None
@@ -250,7 +251,7 @@ async def _list(route: Any, kind: str, **options: int) -> list[Any]:
         while True:
             try:
                 return [message async for message in await getattr(route, kind)("dump", **options)]
-            except pyroute2().NetlinkDumpInterrupted:
+            except pyroute2.NetlinkDumpInterrupted:
                 await asyncio.sleep(RETRY_DELAY)
 
 
@@ -260,7 +261,7 @@ def _check_every_message(route: Any) -> None:
 
     def check(message: Any) -> bool:
         if message["header"]["flags"] & _NLM_F_DUMP_INTR:
-            raise pyroute2().NetlinkDumpInterrupted
+            raise pyroute2.NetlinkDumpInterrupted
         return bool(is_last(message))
 
     route.marshal.is_enough = check

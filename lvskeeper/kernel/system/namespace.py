@@ -5,7 +5,6 @@ socket stays in the namespace where it was opened.
 """
 
 import contextlib
-import ctypes
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,8 +17,6 @@ FOLDER: Final = Path("/run/netns")
 """Where ``ip netns`` keeps the namespaces with a name."""
 FIRST: Final = Path("/proc/1/ns/net")
 """The namespace of the machine's first process, which has no name."""
-_NETWORK: Final = 0x40000000
-"""``CLONE_NEWNET`` of ``linux/sched.h``."""
 
 
 def _current() -> Path:
@@ -158,17 +155,9 @@ def ipvs_is_separate() -> bool:
 
 def change_namespace(descriptor: int) -> None:
     """Change this thread to the network namespace *descriptor*. Raises ``OSError``."""
-    # Python has os.setns() since 3.12.
-    if _LIBRARY.setns(descriptor, _NETWORK):
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+    os.setns(descriptor, os.CLONE_NEWNET)
 
 
 def leave_for_new_namespace() -> None:
     """Let this thread work in a new, empty network namespace; raises ``OSError`` on failure."""
-    if _LIBRARY.unshare(_NETWORK):
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
-
-
-_LIBRARY: Final = ctypes.CDLL(None, use_errno=True)
+    os.unshare(os.CLONE_NEWNET)

@@ -5,7 +5,6 @@ this process holds: when the process ends, however it ends, the kernel removes a
 """
 
 import contextlib
-import ctypes
 import errno
 import os
 import socket
@@ -15,9 +14,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final, Self, final
 
+lazy import pyroute2
+
 from lvskeeper.core.trace.steps import SYNTHETIC_DEVICE, Endpoint
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.netlink.iproute import pyroute2, with_route
+from lvskeeper.kernel.netlink.iproute import with_route
 from lvskeeper.kernel.network.address_probe import find_holders
 from lvskeeper.kernel.system.namespace import change_namespace
 from lvskeeper.units import Address, format_address, parse_address
@@ -36,7 +37,6 @@ TIMEOUT: Final = 10.0
 PROBE_TIMEOUT: Final = 0.5
 """Seconds to wait for a host that has the address."""
 
-_NEW_NETWORK: Final = 0x40000000
 _INGRESS: Final = 0xFFFFFFF2
 _ALL: Final = 3
 """``ETH_P_ALL``"""
@@ -126,7 +126,7 @@ class SyntheticClient:
     async def _find_interface(self, route: Any) -> int:
         """Return the index of the interface where such a client would arrive."""
         index = 0
-        with contextlib.suppress(pyroute2().NetlinkError):
+        with contextlib.suppress(pyroute2.NetlinkError):
             for way in await route.route("get", dst=self._text):
                 if way["type"] != _UNICAST:
                     raise _used(self._text, "this machine has it")
@@ -202,12 +202,13 @@ def _with_route[Result](work: Callable[[Any], Awaitable[Result]]) -> Result:
 
 def _new_namespace() -> int:
     """Enter a new network namespace; return a descriptor that keeps it alive."""
-    if ctypes.CDLL(None, use_errno=True).unshare(_NEW_NETWORK):
-        number = ctypes.get_errno()
+    try:
+        os.unshare(os.CLONE_NEWNET)
+    except OSError as error:
         raise OperatorError(
-            f"cannot make a network namespace: {os.strerror(number)}",
-            status=ExitStatus.PERMISSION if number == errno.EPERM else ExitStatus.KERNEL,
-        )
+            f"cannot make a network namespace: {error.strerror}",
+            status=ExitStatus.PERMISSION if error.errno == errno.EPERM else ExitStatus.KERNEL,
+        ) from error
     return os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
 
 

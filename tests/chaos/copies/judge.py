@@ -129,7 +129,7 @@ class Judge:
         if not any(self._uncopied(*first)):
             return []
         second = map(self.table, self._site.directors)
-        return [*self._uncopied(*map(or_, first, second))]
+        return [*self._uncopied(*map(or_, first, second, strict=True))]
 
     def _uncopied(self, one, other):
         for found in self._site.clients.open:

@@ -131,7 +131,7 @@ async def compare(subjects, folder):
                 one.say(one.answers[step])
             # HAProxy asks again only when it has judged the first answer
             await until(lambda: all(one.says is REFUSAL or one.asked > 1 for one in subjects))
-            await until(lambda: all(map(_has_noticed, subjects, table(path))))
+            await until(lambda: all(map(_has_noticed, subjects, table(path), strict=False)))
             for one, row in zip(subjects, table(path), strict=True):
                 assert await one.own_verdict() in verdicts(row), one.answers[: step + 1]
     finally:

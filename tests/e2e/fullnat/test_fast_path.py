@@ -364,7 +364,7 @@ async def test_the_next_hop_gets_another_mac_address(site):
             await site.run(f"ip link set {BACK} address 02:00:00:00:00:0{last}", site.lab.router)
             await asyncio.sleep(2.6)
             times = [one for one in twins.fast.answered if one > mark - 1]
-            assert max(map(float.__sub__, [*times[1:], time.monotonic()], times)) < 1
+            assert max(map(float.__sub__, [*times[1:], time.monotonic()], times, strict=True)) < 1
 
 
 @contextlib.contextmanager

@@ -1,6 +1,5 @@
 """The client and a real kernel, each test in a network namespace of its own."""
 
-import ctypes
 import errno
 import os
 import re
@@ -49,7 +48,6 @@ pytestmark = [
     pytest.mark.usefixtures("_ipvs_modules"),
 ]
 
-CLONE_NEWNET = 0x40000000
 WEB = KEYS[0]
 SERVER = Destination(DestKey(parse_address("198.51.100.1"), 8080), Forward.NAT)
 NONE_OWNED: frozenset[ServiceKey] = frozenset()
@@ -62,17 +60,16 @@ def run(*argv: str) -> str:
 @pytest.fixture
 def client() -> Iterator[IpvsClient]:
     """A client in a new network namespace, which this thread is in meanwhile."""
-    libc = ctypes.CDLL(None, use_errno=True)
     back = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
     try:
-        assert libc.unshare(CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
+        os.unshare(os.CLONE_NEWNET)
         run("ip", "link", "set", "lo", "up")
         found = IpvsClient()
         found.open()
         yield found
         found.close()
     finally:
-        assert libc.setns(back, CLONE_NEWNET) == 0
+        os.setns(back, os.CLONE_NEWNET)
         os.close(back)
 
 

@@ -5,7 +5,6 @@ import os
 import posixpath
 from collections.abc import Collection, Mapping, Sequence
 from fnmatch import fnmatch
-from types import MappingProxyType
 from typing import final
 
 
@@ -17,7 +16,7 @@ class MemoryFiles:
         self,
         texts: Mapping[str, str],
         exposed: Collection[str] = (),
-        weak: Mapping[str, str] = MappingProxyType({}),
+        weak: Mapping[str, str] = frozendict(),
     ) -> None:
         self.texts = texts
         self.open = exposed

@@ -5,21 +5,12 @@ import os
 import subprocess
 from pathlib import Path
 
-from lvskeeper.lab.syscalls import (
-    CLONE_NEWNET,
-    CLONE_NEWNS,
-    CLONE_NEWPID,
-    MS_BIND,
-    MS_REC,
-    MS_SLAVE,
-    mount,
-    unshare,
-)
+from lvskeeper.lab.syscalls import MS_BIND, MS_REC, MS_SLAVE, mount
 
 
 def isolate_files() -> None:
     """Give this process an empty /run, with its own names of network namespaces, and no console."""
-    unshare(CLONE_NEWNS)
+    os.unshare(os.CLONE_NEWNS)
     mount("", "/", "none", MS_SLAVE | MS_REC)
     mount("run", "/run", "tmpfs", options="mode=755")
     # keepalived logs there, too. A serial console stalls the whole machine while it writes.
@@ -37,7 +28,7 @@ def keep_in_memory(folder: Path) -> None:
 
 def isolate_network_and_processes() -> None:
     """Return in a new process. When it ends, so do the caller and all that it has started."""
-    unshare(CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET)
+    os.unshare(os.CLONE_NEWNS | os.CLONE_NEWPID | os.CLONE_NEWNET)
     _fork_and_wait()
     mount("proc", "/proc", "proc")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)

@@ -10,8 +10,6 @@ from typing import Final
 
 from support.paths import ROOT
 
-from lvskeeper.lab.syscalls import CLONE_NEWNS, unshare
-
 OPEN: Final = """
 mount --make-rslave /
 for folder; do
@@ -40,7 +38,7 @@ def open_checkout() -> None:
     if not closed or os.geteuid():
         return
     try:
-        unshare(CLONE_NEWNS)
+        os.unshare(os.CLONE_NEWNS)
     except PermissionError:
         return  # root in a container: the tests that need other users are skipped
     here = Path.cwd()

@@ -138,5 +138,7 @@ class Twins:
         for _ in ("a count that may be older than now", "a new one"):
             before = fast_packets(daemon, self.name)
             await until(
-                lambda old=before: all(map(int.__gt__, fast_packets(daemon, self.name), old))
+                lambda old=before: all(
+                    map(int.__gt__, fast_packets(daemon, self.name), old, strict=True)
+                )
             )

@@ -6,7 +6,6 @@ this process, which steps into a namespace for the moment of making them.
 """
 
 import contextlib
-import ctypes
 import os
 import socket
 import socketserver
@@ -42,7 +41,6 @@ RARELY_ON_IPVS: Final = pytest.mark.parametrize(
 )
 """For tests of what IPVS has little part in: an ordinary run has them with the stand-in alone."""
 
-_LIBC = ctypes.CDLL(None, use_errno=True)
 
 # What the tests need beside our table: a mark on what goes to one of the VIPs.
 MARKING = f"""
@@ -76,21 +74,16 @@ def run(command: str, *, data: str = "", check: bool = True) -> str:
     return done.stdout
 
 
-def _enter(descriptor: int) -> None:
-    if _LIBC.setns(descriptor, 0):
-        raise OSError(ctypes.get_errno(), "setns")
-
-
 @contextlib.contextmanager
 def namespace(name: str) -> Iterator[None]:
     """Be in the namespace *name* (of ``ip netns``) with this thread."""
     back = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
     there = os.open(f"/run/netns/{name}", os.O_RDONLY)
     try:
-        _enter(there)
+        os.setns(there)
         yield
     finally:
-        _enter(back)
+        os.setns(back)
         os.close(there)
         os.close(back)
 

@@ -5,7 +5,6 @@ These are plain functions of values, for the IPVS process and for ``lvskeeper pl
 
 from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
-from types import MappingProxyType
 from typing import Final, final
 
 from msgspec import Struct
@@ -78,7 +77,7 @@ def make_pool(
     now: float,
     prior: Prior | None = None,
     orders: Orders = NO_ORDERS,
-    agents: Mapping[str, AgentState] = MappingProxyType({}),
+    agents: Mapping[str, AgentState] = frozendict(),
 ) -> Pool[DestKey]:
     """Return the health state of *virtual*, not yet started; *prior* is the adopted state."""
     return Pool(

@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from operator import add
-from types import MappingProxyType
 from typing import Final, NamedTuple, final
 
 from msgspec import Struct, field
@@ -189,7 +188,7 @@ class VirtualServerState(Struct, frozen=True):
             return
         loads: dict[DestKey, Load] = {}
         for server, load in self._loads(client):
-            loads[server] = Load(*map(add, loads.get(server, (0, 0, 0)), load))
+            loads[server] = Load(*map(add, loads.get(server, (0, 0, 0)), load, strict=True))
         self.wlc.update(self.pool.serving().servers, steps, loads)
 
 
@@ -211,7 +210,7 @@ class VirtualServers:
         emit: Emit,
         notifier: DirectorNotifier,
         book: Book | None = None,
-        agents: Mapping[str, AgentState] = MappingProxyType({}),
+        agents: Mapping[str, AgentState] = frozendict(),
     ) -> None:
         """*book* has the operators' orders, *agents* the agents' answers; both change any time."""
         self._agents = agents

@@ -288,7 +288,15 @@ async def test_an_own_address_that_returns_is_the_first_again(
         monkeypatch.setattr(guard_module, "ADDRESS_LOSS_DELAY", 3600)
         settings = (f"ipv4/conf/{name}/promote_secondaries" for name in ("all", DEVICE))
         set_sysctls(it.host.name, dict.fromkeys(settings, promotes))
-        held = tuple(map(HeldAddress, (VIP, parse_address("192.0.2.101")), prefixes, [DEVICE] * 2))
+        held = tuple(
+            map(
+                HeldAddress,
+                (VIP, parse_address("192.0.2.101")),
+                prefixes,
+                [DEVICE] * 2,
+                strict=False,
+            )
+        )
         route = Route(parse_address("198.51.100.0"), 24, device=DEVICE, source=VIP)
         it.begin(replace(config(), addresses=held, routes=(route,), vmac=None))
         await until(lambda: len(in_order(it)) == 3)
