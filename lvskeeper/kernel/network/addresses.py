@@ -5,6 +5,7 @@ address, so a list of a few hundred would block the event loop.
 """
 
 import asyncio
+import importlib
 import os
 import socket
 import time
@@ -208,7 +209,8 @@ class AddressMonitor:
     async def open(self) -> None:
         """Start listening. Raises :class:`OperatorError`."""
         self.close()
-        route = (await asyncio.to_thread(pyroute2)).AsyncIPRoute()
+        await asyncio.to_thread(importlib.import_module, "pyroute2")  # the loop must not wait
+        route = pyroute2.AsyncIPRoute()
         try:
             await route.bind(_RTMGRP_LINK | _RTMGRP_IPV4_IFADDR | _RTMGRP_IPV6_IFADDR)
         except (OSError, KeyError) as error:  # KeyError: no free port
