@@ -35,6 +35,14 @@ _OLD_CIPHERS: Final = "DEFAULT:@SECLEVEL=0"
 """The ciphers for unverified servers: only the answer counts, however old the server's TLS."""
 _OLD_VERSIONS: Final = frozenset({"1.0", "1.1"})
 """Versions that sign with SHA-1 and MD5, so they only work with old ciphers."""
+_GROUPS: Final = "?*X25519:?P-256:?X448:?P-384:?P-521:?ffdhe2048:?ffdhe3072:?X25519MLKEM768"
+"""OpenSSL's groups, but without a post-quantum key in the first message; a server can ask for one.
+
+From OpenSSL 3.5 on, that key would make the message three times as long, and a check dearer.
+"""
+_SYSTEM_FILES: Final = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")
+"""The authorities of Debian, and of RHEL."""
+_SYSTEM_FOLDER: Final = "/etc/ssl/certs"
 _READ_SIZE: Final = 65_536
 _PLACE: Final = re.compile(r"\[\w+\] | \(_ssl\.c:\d+\)")
 """References to Python's own source code in a TLS error."""
@@ -119,10 +127,25 @@ def _paths(tls: Tls) -> list[str]:
     if tls.verify and tls.ca:
         paths.append(tls.ca)
     elif tls.verify:
-        store = ssl.get_default_verify_paths()
-        paths.append(os.environ.get(store.openssl_cafile_env, store.openssl_cafile))
-        paths.append(os.environ.get(store.openssl_capath_env, store.openssl_capath))
+        paths += _system_store()
     return paths
+
+
+def _system_store() -> tuple[str, str]:
+    """Return the file and the folder with the system's authorities; each may be missing.
+
+    OpenSSL's own default would not do: one that comes with Python looks among its own files.
+    """
+    file = next((name for name in _SYSTEM_FILES if Path(name).exists()), _SYSTEM_FILES[0])
+    return os.environ.get("SSL_CERT_FILE", file), os.environ.get("SSL_CERT_DIR", _SYSTEM_FOLDER)
+
+
+def _trust_system(context: ssl.SSLContext) -> None:
+    file, folder = _system_store()
+    with contextlib.suppress(FileNotFoundError, ssl.SSLError):  # the folder may be enough
+        context.load_verify_locations(cafile=file)
+    if folder:
+        context.load_verify_locations(capath=folder)
 
 
 @final
@@ -267,7 +290,7 @@ def make_context(tls: Tls) -> ssl.SSLContext:
             if tls.ca:
                 context.load_verify_locations(tls.ca)
             else:
-                context.load_default_certs()
+                _trust_system(context)
     except ssl.SSLError as error:
         if tls.certificate and not _has_certificate(tls.certificate):
             raise _unusable(
@@ -300,6 +323,8 @@ def _unusable(detail: str) -> ProbeError:
 
 
 def _set_demands(context: ssl.SSLContext, tls: Tls) -> None:
+    if ssl.OPENSSL_VERSION_INFO >= (3, 5):
+        context.set_groups(_GROUPS)
     if tls.minimum:
         context.minimum_version = _VERSIONS[tls.minimum]
     if not tls.verify:

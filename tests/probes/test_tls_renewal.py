@@ -164,3 +164,12 @@ async def test_a_reload_does_not_break_a_probe_that_waits_for_its_files(check, g
         check.prober.forget_files()
         await asyncio.sleep(0)
     assert probe.result() is Phase.DONE
+
+
+async def test_the_store_of_the_system_counts_and_not_that_of_pythons_openssl(
+    check, good, monkeypatch
+):
+    for name in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.setattr(contexts, "_SYSTEM_FILES", ("/nowhere", str(good / "ca.pem")))
+    assert await check.phase(Tls(verify=True)) is Phase.DONE
