@@ -41,6 +41,7 @@ lazy from lvskeeper.doctor.findings import (
     warning,
 )
 lazy from lvskeeper.doctor.needs import examine, needs_of
+lazy from lvskeeper.doctor.versions import versions
 lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
 lazy from lvskeeper.observe.status.problem_list import of_mistake
 
@@ -94,6 +95,7 @@ def run(args: argparse.Namespace) -> int:
         findings.insert(0, problem("files", text))
     if installation.speaks_for:
         findings.insert(0, ok("service", f"{args.file}: {installation.speaks_for}"))
+    findings += versions()
     if args.output == "json":
         lines = [
             {"topic": finding.topic, "verdict": finding.verdict.published, "text": finding.text,
