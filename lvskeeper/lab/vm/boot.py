@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.lab.vm.kernels import FETCHED, RELEASE
+from lvskeeper.lab.vm.folders import FETCHED, IN_CHECKOUT
+from lvskeeper.lab.vm.kernels import RELEASE
 from lvskeeper.lab.vm.processors import processor_of
 
 XZ: Final = b"\xfd7zXZ\0"
@@ -58,7 +59,7 @@ def find_busybox() -> Path:
     """Return the fetched busybox, or else an installed one if that is static."""
     return _static_busybox(
         [*_program_folders(FETCHED / RELEASE), *os.get_exec_path()],
-        "Run `packaging/kernel.sh release`, or install it with your package manager.",
+        "Run `packaging/kernel.sh release`." if IN_CHECKOUT else "apt-get install busybox-static",
     )
 
 

@@ -1,6 +1,6 @@
 """The laboratory's program inside the VM: runs one command, and returns its output.
 
-It is started by path with the system's Python and imports only the standard library, because each
+It is started by path and imports only the standard library, because each
 import costs time in an emulated machine. The host's part is :mod:`lvskeeper.lab.vm.runner`.
 
 It does not use the VM's console, because several programs write to the console, it has no end mark,

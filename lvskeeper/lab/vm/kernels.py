@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.lab.vm.folders import FETCHED, IN_CHECKOUT
 
 KERNEL_VARIABLE: Final = "LVSKEEPER_KERNEL"
 """Environment variable with the kernel for the VM: the ``usual``, the ``oldest`` or the ``newest``
@@ -19,11 +20,13 @@ ip_vs."""
 VM_VARIABLE: Final = "LVSKEEPER_VM"
 """Environment variable inside the VM: how it runs (``emulation`` or ``KVM``)."""
 
-FETCHED: Final = Path(__file__).resolve().parents[3] / ".cache" / "kernels"
-"""Folder where ``packaging/kernel.sh`` unpacks kernels that are not installed."""
 RELEASE: Final = "release"
-"""Its subfolder with the usual kernel of this system's release."""
-WHERE_FROM: Final = "Run `packaging/kernel.sh release`. Only the VM boots that kernel."
+"""The folder below :data:`FETCHED` with the usual kernel of this system's release."""
+WHERE_FROM: Final = (
+    "Run `packaging/kernel.sh release`. Only the VM boots that kernel."
+    if IN_CHECKOUT
+    else "Install your system's usual kernel, or run `make demo` in a clone, which fetches one."
+)
 
 NETLINK_GENERIC: Final = 16
 GENL_ID_CTRL: Final = 16

@@ -10,11 +10,10 @@ from pathlib import Path
 from typing import Final, final
 
 from lvskeeper.lab.vm import boot, guest
+from lvskeeper.lab.vm.folders import CACHE
 from lvskeeper.lab.vm.kernels import modules_folder
 from lvskeeper.lab.vm.processors import Processor, processor_of
 
-CACHE: Final = Path(__file__).resolve().parents[3] / ".cache" / "lab"
-"""Folder for unpacked kernels, and for the console log of the last VM that failed."""
 KERNEL_OPTIONS: Final = "quiet panic=-1 mitigations=off"
 """Switches off protections against CPU attacks: the VM needs none, and they cost seconds."""
 EMULATED_OPTIONS: Final = (
@@ -174,12 +173,12 @@ def _root(machine: Machine, processor: Processor) -> _Root:
             "-object", f"memory-backend-file,id=root,mem-path={path},size={size}M,share=off",
             "-device", "virtio-pmem-pci,memdev=root",
         )  # fmt: skip
-        return _Root(memory, ("virtio_pmem", "nd_pmem", *ext4), MOUNT_MAPPED, "python3")
+        return _Root(memory, ("virtio_pmem", "nd_pmem", *ext4), MOUNT_MAPPED, sys.executable)
     disk = (
         "-m", f"{machine.memory_mib + size}M",
         "-drive", f"file={path},format=raw,if=virtio,readonly=on",
     )  # fmt: skip
-    return _Root(disk, ("virtio_blk", "loop", *ext4), MOUNT_COPY, "python3")
+    return _Root(disk, ("virtio_blk", "loop", *ext4), MOUNT_COPY, sys.executable)
 
 
 def _escaped(path: Path) -> str:

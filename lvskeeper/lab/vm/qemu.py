@@ -23,8 +23,9 @@ from typing import Final, final
 
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.lab.vm import guest
+from lvskeeper.lab.vm.folders import CACHE
 from lvskeeper.lab.vm.kernels import VM_VARIABLE
-from lvskeeper.lab.vm.machine import CACHE, Accelerator, Machine, qemu_command
+from lvskeeper.lab.vm.machine import Accelerator, Machine, qemu_command
 
 CONSOLE_LOG: Final = CACHE / "console.log"
 WORK_PREFIX: Final = "lvskeeper-vm-"
