@@ -27,7 +27,7 @@ needs_vm() {
 
 wanted_packages() {
     local purposes
-    purposes="python build build-$(dpkg --print-architecture)"
+    purposes="build build-$(dpkg --print-architecture)"
     case $purpose in
         demo) purposes+=" all" ;;
         quick | test) purposes+=" all test" ;;
@@ -98,7 +98,7 @@ debian_packages() {
 # Other systems: we do not know their packages, so we say what is missing and let a person decide.
 other_system() {
     local tool missing=() tools=(git)
-    [ "$purpose" = build ] && tools+=(clang)
+    [ "$purpose" = build ] && tools+=(clang patchelf readelf strip)
     [ "$purpose" = build ] || [ "$purpose" = docs ] || tools+=(ip nft conntrack conntrackd ipvsadm modprobe)
     case $purpose in
         quick | test) tools+=(haproxy nginx openssl snmpd snmpget) ;;
@@ -112,7 +112,7 @@ other_system() {
     done
     local hint="install them with your package manager; on Debian 12 or newer it happens by itself"
     if [ "$purpose" = build ] && command -v dnf >/dev/null; then
-        hint="dnf --enablerepo=crb install git clang libbpf-devel rpm-build; docs/guides/install.md has the name of crb on RHEL and Fedora"
+        hint="dnf --enablerepo=crb install git binutils clang libbpf-devel patchelf rpm-build; docs/guides/install.md names the repositories"
     fi
     [ "${#missing[@]}" = 0 ] || fail "not on this system: ${missing[*]}" "$hint"
 }
@@ -142,7 +142,7 @@ virtual_environment() {
         say "making the virtual environment .venv with $python"
         "$python" -m venv --clear .venv
     fi
-    [ "$purpose" = build ] && return # packaging/stage.sh makes the environment of the package
+    [ "$purpose" = build ] && return # packaging/tree.sh installs the libraries of the package
     if [ ! -e "$stamp" ] || [ pyproject.toml -nt "$stamp" ] || [ $constraints -nt "$stamp" ]; then
         say "installing the Python packages (about a minute)"
         .venv/bin/python -m pip install --quiet --constraint $constraints pip
@@ -155,13 +155,13 @@ virtual_environment() {
     .venv/bin/python -m compileall -q lvskeeper tests >/dev/null || true
 }
 
+python=$(packaging/python.sh) # first, because nothing else is of use without it
 if command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; then
     debian_packages
     vm_kernel &
 else
     other_system
 fi
-python=$(packaging/python.sh)
 bpf_programs
 virtual_environment
 wait

@@ -13,6 +13,7 @@ doc=$stage/usr/share/doc/$name
 install -d "$stage/DEBIAN" "$doc"
 cp "$here/copyright" "$doc/copyright"
 [ -d "$stage/usr/lib/lvskeeper" ] || sed -i '/^The libraries/,$d' "$doc/copyright"
+[ -d "$stage/usr/lib/$name" ] || sed -i '/^Python /,$d' "$doc/copyright"
 gzip -9n >"$doc/changelog.gz" <<END
 $name ($version) unstable; urgency=medium
 
@@ -34,9 +35,7 @@ Priority: optional
 $(sed -n '/^Description:/,$p' <<<"$fields")
 END
 for script in preinst postinst prerm postrm; do
-    [ -e "$scripts/$script" ] || continue
-    sed -e "/^#BEFORE-UPGRADE#/{r $here/upgrade/before-upgrade" -e 'd}' "$scripts/$script" |
-        install -m 755 /dev/stdin "$stage/DEBIAN/$script"
+    [ ! -e "$scripts/$script" ] || install -m 755 "$scripts/$script" "$stage/DEBIAN/$script"
 done
 (
     cd "$stage"
@@ -47,5 +46,6 @@ chmod 755 "$stage"
 # One alone, so that dist/NAME_*.deb names it
 rm -f "$target/$name"_*.deb
 package=$target/${name}_${version}_$(field Architecture).deb
-dpkg-deb --root-owner-group -Zxz --build "$stage" "$package" >/dev/null
+# The usual level saves an eighth of the size, and takes minutes longer
+dpkg-deb --root-owner-group -Zxz -z1 --build "$stage" "$package" >/dev/null
 echo "$package"

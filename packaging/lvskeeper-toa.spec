@@ -1,18 +1,19 @@
 # The package for real servers, on systems with rpm. `make package` builds it.
 # The tree is that of the Debian package (packaging/toa-stage.sh).
-%global interpreter %(%{_sourcedir}/packaging/toa-python.sh)
+%global interpreter %(%{_sourcedir}/packaging/python.sh)
+%global debug_package %{nil}
+%global _build_id_links none
 %global __os_install_post %{nil}
 Name: lvskeeper-toa
 Version: %(%{interpreter} %{_sourcedir}/packaging/version.py)
 Release: 1%{?dist}
 Summary: Client addresses for real servers behind FULLNAT
-License: Apache-2.0 AND (Apache-2.0 OR GPL-2.0-or-later)
-BuildArch: noarch
-BuildRequires: %{interpreter}, clang, git-core, libbpf-devel
-Requires: %{interpreter}, (libbpf.so.1()(64bit) or libbpf.so.1)
-%if "%{interpreter}" == "/usr/bin/python3"
-Requires: python3 >= 3.11
-%endif
+# packaging/copyright says which part has which
+License: Apache-2.0 AND (Apache-2.0 OR GPL-2.0-or-later) AND GPL-3.0-or-later WITH GCC-exception-3.1 AND MIT AND PSF-2.0
+AutoReqProv: no
+BuildRequires: binutils, clang, git-core, libbpf-devel, patchelf
+Requires: %(%{_sourcedir}/packaging/rpm-needs.sh packaging/toa/lvskeeper-toa)
+Requires: (libbpf.so.1()(64bit) or libbpf.so.1)
 
 %description
 A director with FULLNAT hides the clients' addresses from its real servers, and

@@ -1,7 +1,6 @@
 # For systems with rpm. `make package` builds it, on the release that it is for.
 # The tree is that of the Debian package (packaging/stage.sh).
 %global interpreter %(%{_sourcedir}/packaging/python.sh)
-%global libpython %(%{interpreter} -c 'import sysconfig; print(sysconfig.get_config_var("INSTSONAME"))')
 %global step /usr/lib/lvskeeper/bin/package-step
 %global drop_in /usr/lib/systemd/system/keepalived.service.d/lvskeeper.conf
 %global protected /etc/dnf/protected.d/lvskeeper-keepalived.conf
@@ -15,11 +14,11 @@ Version: %(%{interpreter} %{_sourcedir}/packaging/version.py)
 Release: 1%{?dist}
 Summary: High availability for Linux Virtual Server
 # packaging/copyright says which part has which
-License: Apache-2.0 AND (Apache-2.0 OR GPL-2.0-or-later) AND BSD-2-Clause AND BSD-3-Clause AND ISC AND MIT AND PSF-2.0
-BuildRequires: %{interpreter}, clang, git-core, libbpf-devel
-Requires: %{interpreter}, %{libpython}()(%{__isa_bits}bit), iproute, kmod, nftables, pcre2, systemd
+License: Apache-2.0 AND (Apache-2.0 OR GPL-2.0-or-later) AND 0BSD AND BSD-2-Clause AND BSD-3-Clause AND GPL-3.0-or-later WITH GCC-exception-3.1 AND ISC AND MIT AND PSF-2.0 AND Zlib
+BuildRequires: binutils, clang, git-core, libbpf-devel, patchelf
+Requires: %(%{_sourcedir}/packaging/rpm-needs.sh), iproute, kmod, nftables, pcre2, systemd
 Requires(pre): systemd
-Recommends: conntrack-tools, ipvsadm, libbpf, logrotate, openssl
+Recommends: ca-certificates, conntrack-tools, ipvsadm, libbpf, logrotate, openssl
 
 %description
 A daemon in the style of keepalived: it reads keepalived.conf, checks the real
@@ -40,7 +39,7 @@ The IPVS table and its connections stay both times.
 
 %install
 install -D -m 644 %{_sourcedir}/packaging/keepalived/unit.conf %{buildroot}%{drop_in}
-# After a refused way back, dnf would still erase these packages' dependencies, such as Python
+# After a refused way back, dnf would still erase these packages' dependencies
 install -d %{buildroot}/etc/dnf/protected.d
 printf 'lvskeeper\nkeepalived\n' >%{buildroot}%{protected}
 ZSH_FUNCTIONS=/usr/share/zsh/site-functions %{_sourcedir}/packaging/stage.sh %{buildroot}
@@ -54,7 +53,6 @@ END
 if [ "$1" -gt 1 ]; then
     # rpm sets the modes again at each upgrade
     stat -c '%%a %%u:%%g %%n' /etc/lvskeeper /etc/lvskeeper/lvskeeper.conf >/run/lvskeeper-modes || :
-%(cat %{_sourcedir}/packaging/upgrade/before-upgrade)
 fi
 
 %post
@@ -67,8 +65,6 @@ fi
 # The package ipvsadm keeps its own program: update-alternatives replaces no file
 update-alternatives --install /usr/sbin/ipvsadm ipvsadm /usr/lib/lvskeeper/bin/ipvsadm 10 >/dev/null 2>&1 || :
 if [ -d /run/systemd/system ]; then
-    # Version 0.1.0 may have pinned eBPF programs there. A link in that place is no mount.
-    ! grep -q '^[^ ]* /run/lvskeeper/bpf ' /proc/mounts || umount --quiet /run/lvskeeper/bpf || :
     systemd-tmpfiles --create lvskeeper.conf || :
     systemctl daemon-reload
 fi
@@ -148,7 +144,15 @@ systemctl daemon-reload || :
 %config(noreplace) /etc/default/lvskeeper
 %config(noreplace) /etc/logrotate.d/lvskeeper
 /usr/bin/lvskeeper
-/usr/lib/lvskeeper
+%dir /usr/lib/lvskeeper
+/usr/lib/lvskeeper/bin
+%dir /usr/lib/lvskeeper/python
+%dir /usr/lib/lvskeeper/python/bin
+# keep-libraries changes this link
+%verify(not link mtime) /usr/lib/lvskeeper/python/bin/python
+/usr/lib/lvskeeper/python/bin/python3.*
+/usr/lib/lvskeeper/python/lib*
+/usr/lib/lvskeeper/python/lvskeeper
 /usr/lib/systemd/system/lvskeeper.service
 /usr/lib/systemd/system/lvskeeper.service.wants
 /usr/lib/systemd/system/lvskeeper-bpf.socket

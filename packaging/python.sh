@@ -1,30 +1,31 @@
 #!/bin/bash
-# Prints the Python that all builds use: $PYTHON, or else the newest of the system that is new enough.
-# The path has the version, so that a package keeps its Python when the system gets a newer one.
+# Prints the Python that all builds use: $PYTHON, or else the first on the PATH that is new enough.
+# sudo changes the PATH, so the Python of an existing .venv counts too.
 set -euo pipefail
-folder=${PYTHON_FOLDER:-/usr/bin}
-least=11
+least=15
+# Not a shim of pyenv, and not a virtual environment
+ask="import os, sys; assert sys.version_info >= (3, $least); print(os.path.realpath(sys._base_executable))"
 
-is_suitable() { "$1" -c "import sys; sys.exit(sys.version_info < (3, $least))" 2>/dev/null; }
-
-install_command() {
-    local systems
-    systems=$(. "${OS_RELEASE:-/etc/os-release}" && echo " $ID ${ID_LIKE:-} ") || true
-    case $systems in
-        *" suse "*) echo "zypper install python3$least" ;;
-        *" fedora "* | *" rhel "*) echo "dnf install python3.$least" ;;
-        *" ubuntu "*) echo "apt install python3.$least python3.$least-venv" ;;
-        *" debian "*) echo "apt install python3 python3-venv, on Debian 12 or newer" ;;
-        *) echo "install Python 3.$least or newer, and name it in PYTHON" ;;
-    esac
+candidates() {
+    if [ -n "${PYTHON:-}" ]; then
+        echo "$PYTHON"
+    else
+        type -aP python3.$least python3 || true
+        echo "$(dirname "$0")/../.venv/bin/python"
+    fi
 }
 
-for python in ${PYTHON:-$(compgen -G "$folder/python3.[1-9][0-9]" | sort -rV)}; do
-    if is_suitable "$python"; then
-        realpath "$(command -v "$python")"
-        exit
-    fi
-done
-echo "python: lvskeeper needs Python 3.$least or newer, and ${PYTHON:-$folder} has none" >&2
-echo "hint: $(install_command)" >&2
+while read -r python; do
+    "$python" -I -c "$ask" </dev/null 2>/dev/null && exit
+done < <(candidates)
+
+found=${PYTHON:+PYTHON=$PYTHON is not that}
+cat >&2 <<END
+python: lvskeeper needs Python 3.$least or newer, and ${found:-the PATH has none}
+hint: Install your system's package python3.$least. Debian 12 and 13 and RHEL 9 have none, so use one of these:
+    uv python install 3.$least
+    pyenv install 3.$least
+    micromamba create --prefix ~/python --channel conda-forge python=3.$least
+  If python3.$least is not on the PATH then, name it: make PYTHON=~/python/bin/python3.$least ...
+END
 exit 4

@@ -3,10 +3,10 @@
 set -euo pipefail
 target=$(realpath "${1:?directory}")
 cd "$(dirname "$0")/.."
-python=$(packaging/toa-python.sh)
-version=$("$python" packaging/version.py)
-needed=${python##*/}
-[ "$needed" != python3 ] || needed="python3 (>= 3.11)"
+. packaging/deb-fields.sh
+python=$(packaging/python.sh)
+version=$(debian_version "$("$python" packaging/version.py)")
+needs=$(python_needs packaging/toa/lvskeeper-toa)
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 packaging/toa-stage.sh "$stage"
@@ -14,8 +14,8 @@ packaging/toa-stage.sh "$stage"
 packaging/build-deb.sh "$stage" packaging/toa "$target" <<END
 Package: lvskeeper-toa
 Version: $version
-Architecture: all
-Depends: $needed, libbpf1
+Architecture: $(dpkg --print-architecture)
+Depends: $needs, libbpf1
 Description: client addresses for real servers behind FULLNAT
  A director with FULLNAT hides the clients' addresses from its real servers, and
  sends them as a TCP option. This package lets unchanged applications see them.

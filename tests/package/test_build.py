@@ -16,11 +16,11 @@ from packaging.version import Version
 NOON = 1_798_372_800
 """2026-12-27 12:00 UTC."""
 RISING = [
-    "0.1.0", "0.1.20270104155425.2", "1.0.0", "1.0.0.20261227120000",
+    "1.0.0", "1.0.0.20261227120000",
     "1.0.0.20261227120000+changed", "1.0.0.20261227120000.2", "1.0.0.20261227120001", "1.0.1",
     "1.1.0",
 ]  # fmt: skip
-"""Two released versions, and those of later builds."""
+"""A released version, and those of later builds."""
 
 
 def git(folder: Path, *words: str, at: int = NOON) -> None:
@@ -69,7 +69,7 @@ def test_each_commit_has_its_version(clone: Path) -> None:
     for number in ("1.0.1", "1.1.0"):
         commit_release(clone, number, NOON + 1)
         found.append(version(clone))
-    assert found == RISING[2:]
+    assert found == RISING
 
 
 def test_versions_rise_for_pip() -> None:
@@ -80,9 +80,9 @@ def test_versions_rise_for_pip() -> None:
 @pytest.mark.package
 def test_versions_rise_for_apt_and_dnf() -> None:
     for lower, higher in pairwise(RISING):
-        if "+changed" not in higher:  # for apt, it sorts just before its commit
-            command = ["dpkg", "--compare-versions", f"{lower}+deb12", "lt", f"{higher}+deb12"]
-            subprocess.run(command, check=True)
+        script = '. "$0"; dpkg --compare-versions $(debian_version $1) lt $(debian_version $2)'
+        words = (ROOT / "packaging/deb-fields.sh", lower, higher)
+        subprocess.run(["bash", "-c", script, *words], check=True)
         command = ["rpm", "--eval", f"%{{lua:print(rpm.vercmp('{lower}', '{higher}'))}}"]
         assert subprocess.check_output(command, text=True) == "-1\n"
 
@@ -141,27 +141,24 @@ def test_make_passes_the_chosen_python_to_its_scripts():
     assert subprocess.check_output(command, cwd=ROOT, env=settings, text=True) == "python3.15\n"
 
 
-@pytest.mark.parametrize(
-    ("system", "command"),
-    [
-        ('ID=rocky\nID_LIKE="rhel centos fedora"', "dnf install python3.11"),
-        ("ID=ubuntu\nID_LIKE=debian", "apt install python3.11 python3.11-venv"),
-    ],
-)
-def test_the_newest_python_is_chosen_or_its_command_named(tmp_path, system, command):
-    def choose():
-        settings = {"PYTHON_FOLDER": tmp_path, "OS_RELEASE": tmp_path / "os", "PATH": os.defpath}
-        return subprocess.run(
-            [ROOT / "packaging/python.sh"],
-            env=settings,
-            check=False,
-            capture_output=True,
-            text=True,
-        )
+def test_python_is_found_behind_a_shim_or_the_ways_to_get_it_are_named(tmp_path):
+    def choose(**settings):
+        settings["PATH"] = f"{tmp_path}/bin"
+        return subprocess.run([script], env=settings, check=False, capture_output=True, text=True)
 
-    (tmp_path / "os").write_text(system)
-    (tmp_path / "python3.10").symlink_to("/bin/false")
-    assert choose().stderr.endswith(f"hint: {command}\n")
-    for name in ("python3.11", "python3.13", "python3.13-config"):
-        shutil.copy("/bin/true", tmp_path / name)
-    assert choose().stdout == f"{tmp_path}/python3.13\n"
+    for folder in ("bin", "packaging"):
+        (tmp_path / folder).mkdir()
+    script = shutil.copy(ROOT / "packaging/python.sh", tmp_path / "packaging")
+    for name in ("cat", "dirname"):
+        (tmp_path / "bin" / name).symlink_to(shutil.which(name))
+    (tmp_path / "bin/python3").symlink_to("/bin/false")
+    refused = choose()
+    assert refused.returncode == 4
+    assert "needs Python 3.15 or newer, and the PATH has none" in refused.stderr
+    assert "uv python install 3.15" in refused.stderr
+
+    shim = tmp_path / "bin/python3.15"
+    shim.write_text(f'#!/bin/sh\nexec {sys.executable} "$@"\n')
+    shim.chmod(0o755)
+    assert choose().stdout == f"{Path(sys.executable).resolve()}\n"
+    assert "PYTHON=python3 is not that" in choose(PYTHON="python3").stderr

@@ -8,6 +8,7 @@ from ipaddress import ip_network
 
 import pytest
 from support.kernel.toa import place
+from support.package.authorities import RHEL_STORE, assert_trusts_the_system
 from support.package.build_lock import CHECKOUT, locked
 from support.package.conf_sites import Site
 from support.package.debian_disk import disk_with
@@ -116,3 +117,5 @@ def test_it_serves_under_its_units_and_apache_sees_the_client(release, tmp_path)
         vm.run("lvskeeper setup --toa; echo TRUST=10.0.0.200-201 >/etc/default/lvskeeper-toa")
         vm.run("systemctl enable --now lvskeeper-toa")
         assert "trusted directors: 10.0.0.200/31" in vm.run("lvskeeper toa status")
+
+        assert_trusts_the_system(vm.run, RHEL_STORE)

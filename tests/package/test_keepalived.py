@@ -27,7 +27,7 @@ pytestmark = [
 ]
 
 FILE = "/etc/keepalived/keepalived.conf"
-PREPARE = "apt-get install -y --no-install-recommends keepalived 'libpython3.[0-9]+$' snmpd snmp"
+PREPARE = "apt-get install -y --no-install-recommends keepalived snmpd snmp"
 SWITCH = "apt-get install -y /root/lvskeeper-keepalived_*.deb"
 BACK = "apt-get remove -y lvskeeper-keepalived"
 SERVICE = f"tcp {VIP} 80"

@@ -4,12 +4,16 @@ It needs root, debootstrap, the network for Debian's packages, and some minutes.
 host's, and may be without ip_vs: what is served is VRRP.
 """
 
+import platform
 import re
 import shutil
+import sys
 from collections.abc import Iterator
+from importlib import metadata
 from pathlib import Path
 
 import pytest
+from support.package.authorities import DEBIAN_STORE, assert_trusts_the_system
 from support.package.debian_box import ROOT, Machine
 from support.package.debian_builds import upgraded
 from support.package.machine_queries import (
@@ -63,9 +67,9 @@ def test_what_was_installed_is_whole_and_has_its_user(machine: Machine) -> None:
     ]  # fmt: skip
 
 
-def test_its_libraries_are_its_own(machine: Machine) -> None:
-    python = machine.chroot("sh", "-c", "echo /usr/bin/python3.??").stdout.strip()
-    assert machine.chroot(python, "-c", "import msgspec", check=False).returncode == 1
+def test_its_python_and_its_libraries_are_its_own(machine: Machine) -> None:
+    assert not list(machine.root.glob("usr/bin/python*"))
+    assert not (machine.root / sys.base_prefix[1:] / "bin/python3").exists()
     names = machine.chroot("dpkg", "-L", "lvskeeper").stdout.splitlines()
     outside = [name for name in names if ".dist-info" in name
                and not name.startswith("/usr/lib/lvskeeper/")]  # fmt: skip
@@ -74,8 +78,8 @@ def test_its_libraries_are_its_own(machine: Machine) -> None:
     assert not machine.chroot(
         "grep", "-rl", str(ROOT), "/usr/lib/lvskeeper/bin", check=False
     ).stdout
-    sources = [name for name in names if re.search(r"libraries/lvskeeper/.*\.py$", name)]
-    compiled = [name for name in names if re.search(r"libraries/lvskeeper/.*\.pyc$", name)]
+    sources = [name for name in names if re.search(r"-packages/lvskeeper/.*\.py$", name)]
+    compiled = [name for name in names if re.search(r"-packages/lvskeeper/.*\.pyc$", name)]
     assert len(sources) == len(compiled) > 200
 
 
@@ -136,8 +140,14 @@ def test_doctor_finds_no_problem(booted: Machine) -> None:
     done = booted.run("lvskeeper", "doctor", "--listen", "1", check=False)
     assert done.returncode in {0, 1}, done.stdout
     assert "lvskeeper runs (pid " in done.stdout
+    assert re.search(rf"Python {platform.python_version()} with .* OpenSSL 3", done.stdout)
+    assert f"pydantic {metadata.version('pydantic')}, " in done.stdout
     # Its own adverts do not come back to it
     assert "no adverts of another router arrive on eth0 within 1 s" in done.stdout
+
+
+def test_checks_trust_the_authorities_of_the_system(booted: Machine) -> None:
+    assert_trusts_the_system(lambda script: booted.run("sh", "-ec", script).stdout, DEBIAN_STORE)
 
 
 TRACKING = {

@@ -250,7 +250,7 @@ def test_an_upgrade_from_the_last_release_and_the_way_back_lose_no_connection(
                     machine.run(f"cd /root; {install} -y; {IS_READY}")
                     status = machine.run("lvskeeper status -o wide")
                     sys.stdout.write(f"{status}{len(results)} new connections so far\n")
-                    assert f"lvskeeper {version.rpartition('+')[0]}, pid " in status
+                    assert f"lvskeeper {re.sub(r'[+]deb\d+', '', version.strip())}, pid " in status
                 assert [who(connection)["server"] for connection in idle] == servers
                 network.wait(lambda: all(on_both(machines, keeps)), "state_sync is not ready")
                 for machine in machines:

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 
 import pytest
-from support.package.clean_debian import clone_into
+from support.package.clean_debian import clone_into, give_python
 from support.package.debian_box import ROOT, Machine
 from support.package.machine_queries import CONFIG, FILE, UNIT, addresses, becomes_master
 
@@ -31,6 +31,7 @@ HEADERS = """virtual_server 192.0.2.10 80 {
 def machine() -> Iterator[Machine]:
     with Machine() as made:
         clone_into(made.root)
+        give_python(made.root)
         made.install("iproute2", "nftables", "pipx")
         (made.root / "root/headers.conf").write_text(HEADERS)
         install(made)
@@ -38,7 +39,7 @@ def machine() -> Iterator[Machine]:
 
 
 def install(machine: Machine) -> None:
-    command = f"cd /root/lvskeeper && PIP_CERT=/etc/ssl/certs/ca-certificates.crt {INSTALL} --force"
+    command = f"cd /root/lvskeeper && {INSTALL} --force"
     with (machine.root / "root/pipx.log").open("w") as log:
         status = machine.enter("sh", "-c", command, log=log)
     assert status == 0, (machine.root / "root/pipx.log").read_text()[-3000:]
@@ -46,7 +47,9 @@ def install(machine: Machine) -> None:
 
 def test_without_a_compiler_check_names_the_packages(machine: Machine) -> None:
     version = machine.chroot("lvskeeper", "--version").stdout
-    cloned = machine.chroot("python3", "/root/lvskeeper/packaging/version.py").stdout
+    cloned = machine.chroot(
+        "/usr/local/bin/python3.15", "/root/lvskeeper/packaging/version.py"
+    ).stdout
     assert version == f"lvskeeper {cloned.strip()}\n"
     done = machine.chroot("lvskeeper", "check", "/root/headers.conf", check=False)
     assert done.returncode == 2

@@ -1,16 +1,15 @@
 """The rpms on a stand-in for RHEL 9: built, installed with their dependencies, and switched.
 
-It is a Debian without apt, whose python3 is 3.9 with Debian's Python beside it. One rpm provides
-what RHEL's packages would, and another has keepalived with the unit of RHEL.
+It is a Debian without apt, and its only Python is removed after the build. One rpm provides what
+RHEL's packages would, and another has keepalived with the unit of RHEL.
 """
 
 import re
-import shutil
-import subprocess
 import sys
 
 import pytest
-from support.package.clean_debian import clone_into
+from support.package.authorities import RHEL_STORE, assert_trusts_the_system
+from support.package.clean_debian import clone_into, give_python
 from support.package.debian_box import Machine
 from support.package.debian_vm import TEST_SECONDS
 from support.package.machine_queries import CONFIG, RPM, addresses
@@ -20,18 +19,16 @@ pytestmark = [
     pytest.mark.package,
     pytest.mark.root,
     pytest.mark.timeout(TEST_SECONDS),
-    pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba brings Python 3.9"),
 ]
 
-PYTHON = "python{}.{}".format(*sys.version_info)
 DEBIAN = (
-    "rpm", "clang", "libbpf-dev", f"{PYTHON}-venv", f"lib{PYTHON}", "iproute2", "kmod", "nftables",
-    "libpcre2-8-0", "keepalived", "procps",
+    "rpm", "clang", "libbpf-dev", "binutils", "patchelf", "iproute2", "kmod", "nftables",
+    "libpcre2-8-0", "keepalived", "procps", "openssl",
 )  # fmt: skip
 SPEC = "Name: {}\nVersion: {}\nRelease: 1\nSummary: -\nLicense: -\nAutoReqProv: no\n{}"
-SYSTEM = f"""
-Provides: /bin/sh, /usr/bin/python3, python3 = 3.9, python(abi) = 3.9, /usr/bin/{PYTHON}
-Provides: lib{PYTHON}.so.1.0()(64bit), libbpf.so.1()(64bit), clang, git-core, libbpf-devel
+SYSTEM = """
+Provides: /bin/sh, %(ldconfig -p | awk '/=>/ { printf "%%s()(64bit), ", $1 }') binutils, clang
+Provides: git-core, libbpf-devel, patchelf
 Provides: iproute, kmod, nftables, pcre2, systemd
 %description
 %files
@@ -71,13 +68,13 @@ PREPARATION = f"""
 cd /root
 mv /usr/sbin/keepalived .
 rm /usr/lib/systemd/system/keepalived.service /etc/init.d/keepalived /usr/bin/apt /usr/bin/apt-get
-ln -sf /opt/python/bin/python3.9 /usr/bin/python3
 mkdir -p /etc/rpm /etc/sysconfig
 echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros
 echo 'KEEPALIVED_OPTIONS="-D"' >/etc/sysconfig/keepalived
 rpmbuild -bb --quiet -D '_rpmdir /root' -D '_rpmfilename %%{{NAME}}-%%{{VERSION}}.rpm' *.spec
 {" ".join(RPM)} -i system-9.rpm keepalived-1.rpm
-PIP_CERT=/etc/ssl/certs/ca-certificates.crt make -C lvskeeper package
+make -C lvskeeper package
+rm -r {sys.base_prefix}
 """
 
 
@@ -86,11 +83,7 @@ def machine():
     with Machine() as made:
         home = clone_into(made.root).parent
         made.install(*DEBIAN)
-        subprocess.run(
-            ["micromamba", "create", "-qy", "--prefix", made.root / "opt/python",
-             "--override-channels", "--channel", "conda-forge", "python=3.9"],
-            check=True,
-        )  # fmt: skip
+        give_python(made.root)
         (home / "keepalived.service").write_text(UNIT)
         (home / "system.spec").write_text(SPEC.format("system", 9, SYSTEM))
         for version in (1, 2):
@@ -98,7 +91,6 @@ def machine():
         assert made.enter("sh", "-ec", PREPARATION, log=sys.stderr) == 0
         (made.root / FILE).write_text(PLAIN)
         made.boot()
-        assert made.run("python3", "--version").stdout.startswith("Python 3.9")
         yield made
 
 
@@ -111,13 +103,15 @@ def serving(machine):
     """Wait for the address; return the name of the program that runs in keepalived.service."""
     wait_until(lambda: "192.0.2.10/24" in addresses(machine), pause=0.2)
     pid = machine.run("systemctl", "show", "-P", "MainPID", "keepalived").stdout.strip()
-    return "lvskeeper" if PYTHON in machine.run("cat", f"/proc/{pid}/maps").stdout else "keepalived"
+    return (
+        "lvskeeper" if "python" in machine.run("cat", f"/proc/{pid}/maps").stdout else "keepalived"
+    )
 
 
-def test_the_package_for_real_servers_runs_the_python_that_it_requires(machine):
+def test_the_package_for_real_servers_needs_no_python(machine):
     rpm(machine, "-i lvskeeper-toa-*.rpm")
     assert machine.run("lvskeeper-toa", "status", check=False).stdout == "TOA is not enabled\n"
-    assert f"/usr/bin/{PYTHON}\n" in rpm(machine, "-q --requires lvskeeper-toa").stdout
+    assert "python" not in rpm(machine, "-q --requires lvskeeper-toa").stdout
 
 
 def test_the_drop_in_takes_over_outlives_upgrades_and_goes_back(machine):
@@ -152,3 +146,8 @@ def test_the_drop_in_takes_over_outlives_upgrades_and_goes_back(machine):
     rpm(machine, "-e lvskeeper-keepalived lvskeeper")
     assert serving(machine) == "keepalived"
     assert rpm(machine, "-V keepalived").stdout == ""
+
+
+def test_checks_trust_the_authorities_of_the_system(machine):
+    rpm(machine, "-i lvskeeper-[0-9]*.rpm")
+    assert_trusts_the_system(lambda script: machine.run("sh", "-ec", script).stdout, RHEL_STORE)

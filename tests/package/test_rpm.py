@@ -1,13 +1,12 @@
 """The rpm: built, looked at, and installed, upgraded and erased in a machine that systemd boots.
 
-The machine is a Debian with the rpm command: the package was built for its Python, and nothing
-there satisfies dependencies by the names that systems with rpm have for them.
+The machine is a Debian with the rpm command: nothing there satisfies dependencies by the names that
+systems with rpm have for them.
 """
 
 import re
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -36,8 +35,7 @@ pytestmark = [
 ]
 
 SPEC = ROOT / "packaging/lvskeeper.spec"
-PYTHON = "python{}.{}".format(*sys.version_info)
-NEEDED = ("rpm", "python3", "iproute2", "kmod", "nftables", "libpcre2-8-0")
+NEEDED = ("rpm", "iproute2", "kmod", "nftables", "libpcre2-8-0")
 """What the dependencies are called in Debian."""
 CONFIG_FILES = ["/etc/default/lvskeeper", "/etc/logrotate.d/lvskeeper", f"/{FILE}"]
 OWNED = {
@@ -155,15 +153,21 @@ def test_it_needs_what_it_uses_and_names_no_library_of_its_own(first: Release) -
     provided = {one.split(" = ")[0] for one in first.query("--provides")}
     # Since version 4.19, rpm knows that the package makes its own account
     account = {"user(lvskeeper)", "group(lvskeeper)"} & provided
-    assert needs - account == {
+    libraries = {
+        one for one in needs if re.fullmatch(r"(lib|ld-)\S+\.so\.[\d.]+\(\)\(64bit\)", one)
+    }
+    assert "libc.so.6()(64bit)" in libraries
+    assert not {one.partition("(")[0] for one in libraries} & {
+        file.name for file in first.tree.rglob("*.so*")
+    }
+    assert needs - account - libraries == {
         "/bin/sh", "iproute", "kmod", "nftables", "pcre2", "systemd",
         f"config(lvskeeper) = {build_version()}-1",
-        f"/usr/bin/{PYTHON}", f"lib{PYTHON}.so.1.0()(64bit)",
     }  # fmt: skip
     # The account is made before there are files for it to own
     assert "pre systemd" in first.query("--qf", r"[%{REQUIREFLAGS:deptype} %{REQUIRENAME}\n]")
     assert first.query("--recommends") == [
-        "conntrack-tools", "ipvsadm", "libbpf", "logrotate", "openssl",
+        "ca-certificates", "conntrack-tools", "ipvsadm", "libbpf", "logrotate", "openssl",
     ]  # fmt: skip
     assert {one.split("(")[0] for one in provided - account} == {"config", "lvskeeper"}
 

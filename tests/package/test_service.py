@@ -32,7 +32,7 @@ from support.package.debian_builds import package_of
 from support.package.debian_disk import Disk, disk_with
 from support.package.debian_vm import TEST_SECONDS
 from support.package.installed_director import FILE, START, InstalledDirector, who
-from support.versions import BEFORE_BPF_UNIT, LAST_RELEASE
+from support.versions import LAST_RELEASE
 
 pytestmark = [
     pytest.mark.package,
@@ -204,15 +204,12 @@ def test_keywords_work_for_one_host_in_the_file_of_keepalived(director: Installe
     recovers(director)
 
 
-@pytest.mark.parametrize("commit", [LAST_RELEASE, BEFORE_BPF_UNIT])
-def test_an_upgrade_and_the_way_back_keep_connections(release_package, release, commit):
-    old = package_of(commit, release)
-    new_needs = "apt-get install -y netbase 'libpython3.[0-9]+$'"  # the VM cannot download them
-    with ebpf_director(disk_with(old, release, new_needs)) as director:
+def test_an_upgrade_and_the_way_back_keep_connections(release_package, release):
+    old = package_of(LAST_RELEASE, release)
+    with ebpf_director(disk_with(old, release)) as director:
         vm = director.vm
         vm.write({
             "/tmp/old.deb": old.read_bytes(), "/tmp/new.deb": release_package.read_bytes(),
-            # The oldest package cannot start with the keywords
             FILE: configuration(),
         })  # fmt: skip
         vm.run(START)

@@ -77,7 +77,7 @@ def rpm(folder: Path) -> Path:
          "--define", f"_sourcedir {ROOT}", ROOT / "packaging/lvskeeper-toa.spec"],
         check=True,
     )  # fmt: skip
-    (made,) = (folder / "RPMS").glob("noarch/*.rpm")
+    (made,) = (folder / "RPMS").glob("*/*.rpm")
     return made
 
 

@@ -141,12 +141,11 @@ def test_all_packages_have_the_same_files(stage: str, name: str) -> None:
 
 
 @pytest.mark.parametrize("name", [
-    "deb.sh", "stage.sh", "stage-docs.sh", "debian/preinst", "debian/postinst", "debian/prerm",
-    "debian/postrm",
+    "deb.sh", "stage.sh", "stage-docs.sh", "debian/postinst", "debian/prerm", "debian/postrm",
     "bootstrap.sh", "bpf.sh", "toa-deb.sh", "toa-stage.sh", "toa/postinst", "toa/prerm",
     "toa/postrm", "build-deb.sh", "keepalived-deb.sh", "keepalived/preinst", "keepalived/postinst",
     "keepalived/prerm", "keepalived/postrm", "upgrade/keep-libraries", "python.sh", "rpm.sh",
-    "toa-python.sh", "bundle.sh", "../tests/tools/test.sh",
+    "tree.sh", "wheel.sh", "rpm-needs.sh", "bundle.sh", "../tests/tools/test.sh",
 ])  # fmt: skip
 def test_the_scripts_are_right_for_the_shell(name: str) -> None:
     shell = "bash" if name.endswith(".sh") else "sh"

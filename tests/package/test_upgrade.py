@@ -15,7 +15,7 @@ from support.package.debian_box import ROOT, Machine, host_release
 from support.package.debian_builds import drop_in_of, package_of, upgraded
 from support.package.debian_vm import TEST_SECONDS
 from support.package.machine_queries import addresses
-from support.versions import BEFORE_BPF_UNIT, BEFORE_KEPT_LIBRARIES, LAST_RELEASE
+from support.versions import LAST_RELEASE
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(TEST_SECONDS)]
@@ -102,11 +102,8 @@ class Box:
 def prepared(package, tmp_path_factory):
     """A machine with all that the packages need, and none of them installed."""
     folder = tmp_path_factory.mktemp("next")
-    older = package_of(BEFORE_KEPT_LIBRARIES, host_release())
     released = package_of(LAST_RELEASE, host_release())
     versions = {
-        "oldest": [package_of(BEFORE_BPF_UNIT, host_release())],
-        "older": [older, drop_in_of(older)],
         "released": [released, drop_in_of(released)],
         "new": [package, drop_in_of(package)],
         "next": [upgraded(file, folder) for file in (package, drop_in_of(package))],
@@ -116,8 +113,9 @@ def prepared(package, tmp_path_factory):
             (machine.root / "root" / name).mkdir()
             for file, short in zip(files, ("main", "drop-in"), strict=False):
                 shutil.copy(file, machine.root / f"root/{name}/{short}.deb")
-        machine.install("/root/new/main.deb", "keepalived", "procps", "python3")
-        machine.chroot("dpkg", "--purge", "lvskeeper")
+        for name in ("released", "new"):
+            machine.install(f"/root/{name}/main.deb", "keepalived", "procps")
+            machine.chroot("dpkg", "--purge", "lvskeeper")
         yield machine
 
 
@@ -129,6 +127,11 @@ def box(prepared):
         sys.stdout.write(Box(machine).run("journalctl -u lvskeeper -u keepalived -o cat -n 60"))
 
 
+def installed(box, version):
+    box.install(f"{version}/main")
+    return box.start("lvskeeper")
+
+
 def switched(box, version="new"):
     box.install(f"{version}/main")
     box.start("keepalived")
@@ -137,7 +140,7 @@ def switched(box, version="new"):
     return box.serves("keepalived")
 
 
-@pytest.mark.parametrize("version", ["oldest", "older", "released", "new"])
+@pytest.mark.parametrize("version", ["released", "new"])
 def test_a_refused_file_leaves_the_daemon_at_work_until_the_repair(box, version):
     box.install(f"{version}/main")
     pid = box.start("lvskeeper")
@@ -155,23 +158,22 @@ def test_a_refused_file_leaves_the_daemon_at_work_until_the_repair(box, version)
     assert "note:" not in box.run("lvskeeper status")
     box.run("dpkg -i /root/next/main.deb; dpkg --verify lvskeeper | grep -v ' c /etc/' || true")
     assert len(box.run("ls /usr/lib/lvskeeper/in-use").split()) == 1
-    assert not box.run("find /usr/lib/lvskeeper/lib -name msgspec")
+    assert box.run("ls /usr/lib/lvskeeper").split() == ["bin", "in-use", "python"]
 
 
+@pytest.mark.parametrize(
+    ("old", "new"), [("released", "new"), ("new", "released"), ("new", "next")]
+)
 @pytest.mark.parametrize("unit", ["lvskeeper", "keepalived"])
-def test_an_upgrade_refuses_before_it_ends_the_script_of_a_fifo(box, unit):
-    switched(box, "older") if unit == "keepalived" else box.install("older/main")
-    box.run("mkfifo -m 666 /run/events; chown nobody /run/events")
-    text = "global_defs {\n notify_fifo /run/events %s\n notify_fifo_script /bin/cat\n}\n" + CONFIG
-    pid = box.start(unit, text % "")
-    output = box.install("new/*" if unit == "keepalived" else "new/main")
-    assert "error: FIFO /run/events cannot be used: it belongs to another user" in output
+def test_a_daemon_that_outlives_its_package_runs_scripts_with_its_own_python(box, unit, old, new):
+    pid = switched(box, old) if unit == "keepalived" else installed(box, old)
+    python = box.run(f"grep -om1 '/[^ ]*/lib-dynload/' /proc/{pid}/maps")
+    with box.forbidding_restarts():
+        box.install(f"{new}/*" if unit == "keepalived" else f"{new}/main")
+    box.works_with_all_its_processes(unit)
+    (host,) = box.run("pgrep -f 'scripts[.]host_process'").split()
+    assert box.run(f"grep -om1 '/[^ ]*/lib-dynload/' /proc/{host}/maps") == python
     assert box.pid(unit) == pid
-
-    box.write(OWN if unit == "lvskeeper" else KEEPALIVED, text % "nobody")
-    box.run("lvskeeper restart")
-    assert box.serves(unit) != pid
-    wait_until(lambda: box.call("pgrep -xf '.*/cat /run/events'")[0] == 0, "no reader")
 
 
 def test_a_start_that_fails_fails_the_package_until_the_repair(box):
@@ -215,37 +217,26 @@ def test_an_upgrade_follows_no_link_and_keeps_modes_and_the_policy(box):
     )
 
 
-def test_a_downgrade_names_what_the_older_version_cannot_read(box):
-    box.install("new/main")
-    pid = box.start("lvskeeper", NEW_KEYWORD + CONFIG)
-    _, output = box.apt("install /root/older/main.deb")
-    assert re.search(f"{OWN}:2:2: error: .*notify_timeout", output)
+def test_a_downgrade_that_refuses_the_file_leaves_the_daemon_at_work(box):
+    pid = installed(box, "new")
+    box.write(OWN, CONFIG + "typo\n")
+    output = box.install("released/main")
+    assert f"{OWN}:11:1: error" in output
+    box.works_with_all_its_processes("lvskeeper")
     assert box.pid("lvskeeper") == pid
-    box.write(OWN, CONFIG)
-    box.run("systemctl reload lvskeeper")
-    box.run(re.search("and run: (.*)", output)[1])
+    box.run("lvskeeper restart")
     assert box.serves("lvskeeper") != pid
     assert box.run("lvskeeper --version").split()[1] in box.run("lvskeeper status -o wide")
 
 
-def test_orders_from_before_a_downgrade_do_not_come_back(box):
-    stored = "/var/lib/lvskeeper/overrides.json"
-    for version, stays in (("released", True), ("older", True), ("oldest", False)):
-        box.install(f"{version}/main")
-        box.write(stored, "{}")
-        box.install("new/main")
-        assert (box.call(f"test -e {stored}")[0] == 0) is stays
-
-
-@pytest.mark.parametrize("version", ["older", "released"])
-def test_the_manual_upgrades_the_released_drop_in_and_goes_back(box, version):
-    pid = switched(box, version)
+def test_the_manual_upgrades_the_released_drop_in_and_goes_back(box):
+    pid = switched(box, "released")
     box.install("new/*")
     assert box.is_lvskeeper()
     assert box.serves("keepalived") != pid
     assert box.run("journalctl -u keepalived").count("daemon_started") == 2
     assert box.call("systemctl start lvskeeper")[0]
-    box.install(f"{version}/*")
+    box.install("released/*")
     assert box.is_lvskeeper()
     assert box.run("lvskeeper --version").split()[1] in box.run("lvskeeper status -o wide")
 
@@ -358,7 +349,7 @@ def test_the_second_unit_fails_before_it_touches_the_first(box):
 
 def test_the_package_has_the_libraries_of_the_tests_and_names_its_release(package):
     listed = subprocess.check_output(["dpkg-deb", "-c", package], text=True)
-    found = set(re.findall(r"/libraries/([\w.]+)-([^/]+)\.dist-info/$", listed, re.MULTILINE))
+    found = set(re.findall(r"-packages/([\w.]+)-([^/]+)\.dist-info/$", listed, re.MULTILINE))
     pinned = (ROOT / "packaging/constraints.txt").read_text().lower().replace("-", "_").split()
     assert len(found) > 20
     assert [name for name, version in found if f"{name.lower()}=={version}" not in pinned] == [

@@ -1,7 +1,8 @@
 """Runs targets of make as a newcomer does: in a clean Debian, from a clone of the current commit.
 
-``python3 -m tools.clean_systems trixie test`` runs one target in one release, as root. Without a
-release it takes each, and without a target it runs all. Only this machine's kernel gets in.
+``python3.15 -m tools.clean_systems trixie test`` runs one target in one release, as root. Without a
+release it takes each, and without a target it runs all. Only this machine's kernel and this
+Python get in.
 """
 
 import shutil
@@ -12,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from support.package.clean_debian import CLONE, bootstrap, clone_into, enter
+from support.package.clean_debian import CLONE, bootstrap, clone_into, enter, give_python
 from support.paths import PUBLIC_FILES, ROOT
 
 RELEASES: Final = ("bookworm", "trixie")
@@ -41,6 +42,7 @@ def run(release: str, targets: Sequence[str]) -> Iterator[tuple[bool, str]]:
         root = Path(folder, "root")
         print(f"== installing a clean Debian {release}", flush=True)
         bootstrap(release, root)
+        give_python(root)
         public = clone_into(root).parent / PUBLIC_FILES.relative_to(ROOT.parent)
         for target in targets:
             if target not in OF_THE_README and PUBLIC_FILES.is_dir() and not public.exists():

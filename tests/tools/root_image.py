@@ -19,7 +19,7 @@ from support.paths import PUBLIC_FILES, ROOT
 
 from lvskeeper.lab.vm.kernels import find_kernel_image, modules_folder
 
-PURPOSES: Final = ("python", "all", "test", "integration")
+PURPOSES: Final = ("all", "test", "integration")
 GENERATED: Final = (
     "/bin", "/lib", "/lib64", "/sbin", "/etc/group", "/etc/ld.so.cache", "/etc/nsswitch.conf",
     "/etc/passwd", "/etc/hosts", "/etc/localtime", "/var/run", "/var/lock", "/mnt",
@@ -44,7 +44,7 @@ def packages_for(purposes: Sequence[str]) -> list[str]:
 def packages(purposes: Sequence[str]) -> set[str]:
     fields = "${db:Status-Status}\t${Package}\t${Essential}\t${Provides}\t${Depends},${Pre-Depends}"
     wanted = packages_for(purposes)
-    wanted.append(Path(sys.executable).resolve().name)  # it may be newer than the system's python3
+    wanted.append(Path(sys.executable).resolve().name)  # if it is a package of the system
     providers, needs = defaultdict(list), {}
     for line in _output("dpkg-query", "--show", "--showformat", f"{fields}\n").splitlines():
         status, name, essential, provides, depends = line.split("\t")

@@ -144,7 +144,7 @@ vm_layers() {
 claims_layer() {
     # The VM cannot share its work between processors, so it would end last
     renice -n -10 $$ >/dev/null 2>&1
-    vm_layers 1 "not integration" claim python all test
+    vm_layers 1 "not integration" claim all test
 }
 
 long_layers() {

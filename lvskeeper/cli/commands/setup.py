@@ -101,7 +101,8 @@ def _report(args: argparse.Namespace, what: str, paths: list[Path], last: str) -
 
 
 def _install(files: dict[str, Path]) -> None:
-    command = Path(sysconfig.get_path("scripts"), "lvskeeper")
+    is_packaged = Path(sys.prefix).is_relative_to("/usr/lib/lvskeeper")
+    command = Path("/usr/bin" if is_packaged else sysconfig.get_path("scripts"), "lvskeeper")
     for path in (command, Path(sys.executable), _PACKAGE / "__init__.py"):
         _require_usable(path)
     # An editable installation has no copy of the systemd files, so use the repository's.
@@ -113,7 +114,7 @@ def _install(files: dict[str, Path]) -> None:
         text = (source / name).read_text(encoding="utf-8")
         text = text.replace("/usr/bin/lvskeeper-toa", "/usr/bin/lvskeeper toa")
         text = text.replace("/usr/bin/lvskeeper", str(command))
-        text = text.replace("/usr/lib/lvskeeper/bin/python3", sys.executable)
+        text = text.replace("/usr/lib/lvskeeper/python/bin/python", sys.executable)
         try:
             make_folder(path.parent)
             write_file(path, text.encode(), follow=True)

@@ -9,7 +9,6 @@ from lvskeeper.errors import ExitStatus, OperatorError
 
 STEPS: Final[dict[str, Callable[..., None]]] = {
     "upgrade": upgrade.upgrade,
-    "downgrade": upgrade.downgrade,
     "examine-switch": drop_in.examine_switch,
     "switch": drop_in.switch,
     "take-folders": drop_in.take_folders,

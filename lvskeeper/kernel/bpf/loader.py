@@ -13,7 +13,6 @@ import os
 import socket
 import struct
 import subprocess
-import sys
 from pathlib import Path
 from typing import Final
 
@@ -36,6 +35,8 @@ _MAX_BYTES: Final = 16 << 10
 _MAX_DESCRIPTORS: Final = 64
 _CREDENTIALS: Final = struct.Struct("iII")
 """``struct ucred``: process, user, group."""
+KEPT: Final = Path("/usr/lib/lvskeeper/in-use")
+"""The package's copies of the versions that run."""
 _CONNTRACK: Final = Path("/proc/sys/net/netfilter")
 
 
@@ -151,7 +152,7 @@ def _read(request: bytes) -> tuple[BpfObject, int, Path | None]:
 
 def _programs_of(version: str) -> Path | None:
     """Return the programs that the package keeps for a running daemon of *version*."""
-    kept = Path(sys.prefix, "in-use").glob("*/lvskeeper/bpf")
+    kept = KEPT.glob("*/lvskeeper/bpf")
     return next((folder for folder in kept if folder.parents[1].name == version), None)
 
 

@@ -51,12 +51,12 @@ ln -s pts/ptmx dev/ptmx
 
 # The places of the Debian package
 rm -rf usr/lib/lvskeeper etc/lvskeeper etc/default/lvskeeper var/lib/lvskeeper
-overlay environment "$environment" usr/lib/lvskeeper
-mkdir "usr/lib/lvskeeper/$packages/lvskeeper"
-mount --bind "$checkout/lvskeeper" "usr/lib/lvskeeper/$packages/lvskeeper"
-rm -f usr/lib/lvskeeper/"$packages"/*lvskeeper*.pth usr/bin/lvskeeper
-sed '1s|.*|#!/usr/lib/lvskeeper/bin/python3|' "$environment/bin/lvskeeper" >usr/bin/lvskeeper
-chmod 755 usr/bin/lvskeeper
+tree=usr/lib/lvskeeper/python
+overlay environment "$environment" $tree
+mkdir "$tree/$packages/lvskeeper"
+mount --bind "$checkout/lvskeeper" "$tree/$packages/lvskeeper"
+rm -f $tree/"$packages"/*lvskeeper*.pth usr/bin/lvskeeper
+cp "$checkout/packaging/command" usr/bin/lvskeeper
 mkdir -p etc/lvskeeper .{UNITS}
 cp "$checkout"/packaging/systemd/lvskeeper.service .{UNITS}
 cp "$checkout"/packaging/systemd/lvskeeper-bpf* /lib/systemd/system/systemd-journald.s* .{UNITS}

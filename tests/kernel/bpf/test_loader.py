@@ -145,8 +145,8 @@ def test_each_object_of_the_director_is_in_the_list() -> None:
 
 
 def test_an_older_daemon_gets_the_programs_of_its_own_version(tmp_path, monkeypatch) -> None:
-    kept = tmp_path / "in-use/0.1.1/lvskeeper/bpf"
+    kept = tmp_path / "in-use/1.0.0/lvskeeper/bpf"
     kept.mkdir(parents=True)
-    monkeypatch.setattr(sys, "prefix", str(tmp_path))
-    for version, folder in ((b" 0.1.1", kept), (b" ../in-use/0.1.1", None), (b"", None)):
+    monkeypatch.setattr(loader, "KEPT", tmp_path / "in-use")
+    for version, folder in ((b" 1.0.0", kept), (b" ../in-use/1.0.0", None), (b"", None)):
         assert loader._read(b"toa 0" + version) == (TOA, 0, folder)

@@ -1,10 +1,11 @@
 """Lets other users read the checkout: tests run the product as such users.
 
-Home folders are closed to others, and so is a checkout in one.
+Home folders are closed to others, and so is a checkout or a Python in one.
 """
 
 import os
 import subprocess
+import sys
 from pathlib import Path
 from typing import Final
 
@@ -33,8 +34,12 @@ done
 
 
 def open_checkout() -> None:
-    """Open the folders above the checkout, for this process and its children only; needs root."""
-    closed = [folder for folder in reversed(ROOT.parents) if not folder.stat().st_mode & 0o001]
+    """Open the folders above the checkout and its Python, for this process and its children only.
+
+    It needs root.
+    """
+    above = sorted({*ROOT.parents, *Path(sys.base_prefix).parents})
+    closed = [folder for folder in above if not folder.stat().st_mode & 0o001]
     if not closed or os.geteuid():
         return
     try:

@@ -1,4 +1,4 @@
-#!/opt/lvskeeper/bin/python3.11
+#!/opt/lvskeeper/bin/python3.15
 """The first process of a FULLNAT director: prepares the system, then runs commands for the tests.
 
 The system has no other programs. The kernel's command line has the director's last address byte.

@@ -136,7 +136,7 @@ class Director:
             f"pid = int(Path({PID!r}).read_text()); os.kill(pid, signal.{number})\n"
             "while Path(f'/proc/{pid}/cmdline').read_bytes(): time.sleep(0.05)"
         )
-        self._ask(["python3.11", "-c", program])
+        self._ask(["python3.15", "-c", program])
 
     def log(self) -> str:
         """Return the log since the last start."""

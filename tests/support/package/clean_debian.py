@@ -6,16 +6,18 @@ It uses only the standard library, because CI runs it before anything else is in
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import IO, Final
 
 from support.paths import ROOT
 
 MIRROR: Final = "http://deb.debian.org/debian"
-PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
+PATH: Final = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CLONE: Final = "root/lvskeeper"
 CERTIFICATES: Final = "usr/local/share/ca-certificates"
 """Of a proxy, through which the machine may get its packages."""
+AUTHORITIES: Final = "/etc/ssl/certs/ca-certificates.crt"
 PROXIES: Final = ("http_proxy", "https_proxy", "no_proxy")
 ENTER: Final = """
 set -e
@@ -48,11 +50,21 @@ def bootstrap(release: str, root: Path) -> None:
 def enter(root: Path, *argv: str, log: IO[str] | None = None) -> int:
     """Run a command with the host's devices, processes and network; return its exit status."""
     command = ["unshare", "--mount", "sh", "-c", ENTER, "enter", root, *argv]
-    environment = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8"}
+    environment = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8", "PIP_CERT": AUTHORITIES}
     environment |= {name: os.environ[name] for name in PROXIES if name in os.environ}
     return subprocess.run(
         command, check=False, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
     ).returncode
+
+
+def give_python(root: Path) -> None:
+    """Put this machine's Python on the PATH of *root*, as a user who has installed it there."""
+    assert sys.base_prefix != "/usr", (
+        "Debian 12 and 13 cannot run this system's Python: name one of uv or conda-forge in PYTHON"
+    )
+    python = Path(sys.executable).resolve()
+    subprocess.run(["cp", "-a", "--parents", python.parents[1], root], check=True)
+    (root / "usr/local/bin" / python.name).symlink_to(python)
 
 
 def clone_into(root: Path) -> Path:

@@ -1,16 +1,18 @@
 """Debian packages of lvskeeper, of any commit and for any release, built once."""
 
 import hashlib
+import os
 import platform
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import Final
 
 from support.package.build_lock import CHECKOUT, locked
-from support.package.clean_debian import clone_into
+from support.package.clean_debian import clone_into, give_python
 from support.package.debian_box import Machine, host_release
 from support.paths import ROOT
 
@@ -54,10 +56,14 @@ def _build(commit: str, release: str, file: Path) -> Path:
                 _git("clone", "--quiet", ROOT, clone)
                 _git("-C", clone, "checkout", "--quiet", commit)
                 command = ["make", "-C", clone, "package"]
-                subprocess.run(command, check=False, stdout=output, stderr=output)
+                # Each commit chooses its Python as it does for users: 1.0.0 takes the system's.
+                plain = {name: value for name, value in os.environ.items() if name != "PYTHON"}
+                plain["PATH"] = f"{Path(sys.executable).parent}:{plain['PATH']}"
+                subprocess.run(command, check=False, stdout=output, stderr=output, env=plain)
                 return _keep(Path(clone), file, log)
         with Machine(release) as machine:
             inner = clone_into(machine.root)
+            give_python(machine.root)
             _git("-C", inner, "checkout", "--quiet", commit)
             machine.enter("make", "-C", "/root/lvskeeper", "package", log=output)
             return _keep(inner, file, log)
@@ -90,7 +96,7 @@ def upgraded(package: Path, folder: Path) -> Path:
     subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
     control = tree / "DEBIAN/control"
     control.write_text(re.sub(r"(?m)^(Version: .*)$", r"\1+next", control.read_text()))
-    for file in tree.glob("usr/lib/lvskeeper/libraries/lvskeeper/VERSION"):
+    for file in tree.glob("usr/lib/lvskeeper/python/lvskeeper/VERSION"):
         file.write_text(f"{file.read_text()}+next")
     subprocess.run(["dpkg-deb", "--root-owner-group", "-Znone", "-b", tree, made], check=True)
     return made

@@ -1,10 +1,8 @@
 """The programs that drive keepalived get the same from lvskeeper under that name."""
 
-import ctypes
 import os
 import subprocess
 import sys
-import sysconfig
 from pathlib import Path
 
 import pytest
@@ -20,13 +18,10 @@ pytestmark = [
 
 @pytest.fixture(scope="module")
 def launcher(tmp_path_factory):
-    try:
-        ctypes.CDLL(sysconfig.get_config_var("INSTSONAME"), os.RTLD_LAZY)
-    except OSError as error:
-        pytest.skip(f"this Python has no shared library: {error}")
-    program = tmp_path_factory.mktemp("launcher") / "keepalived"
-    subprocess.run([ROOT / "packaging/keepalived/launcher.sh", program, sys.executable], check=True)
-    return program
+    folder = tmp_path_factory.mktemp("launcher")
+    pythons = (sys.executable, sys.executable, f"{sys.base_prefix}/lib")
+    subprocess.run([ROOT / "packaging/keepalived/launcher.sh", folder, *pythons], check=True)
+    return folder / "keepalived"
 
 
 def run(program, case):
