@@ -5,10 +5,11 @@ import sys
 
 import pytest
 from support.package import arm_guests
-from support.package.arm_debian import PYTHONS, Debian
+from support.package.arm_debian import Debian
 from support.package.arm_guests import GUESTS
 from support.package.arm_python import CONSTRAINTS, install_wheels
 from support.paths import ROOT
+from tools.clean_systems import RELEASES
 from tools.root_image import packages_for
 
 pytestmark = [pytest.mark.package, pytest.mark.root, pytest.mark.timeout(arm_guests.TIMEOUT + 1200)]
@@ -32,6 +33,24 @@ WORD_SIZES = (
 """They reach those structures and C functions that the tests under the unit do not."""
 ONLY_SOURCE = "yattag=="
 """It has no wheel for any processor, and needs no compiler."""
+BUILD = """
+cd /tmp
+python=$("$0/packaging/python.sh")
+"$0/packaging/toa-stage.sh" toa
+"$python" -I "$0/packaging/carry_python.py" tree
+"$python" -I "$0/packaging/carry_python.py" --needs
+own=$(echo /tmp/tree/bin/python3.*)
+site=$("$own" -c 'import site; print(site.getsitepackages()[-1])')
+mkdir -p "$site"
+echo "$0"/.venv/lib/python3.*/site-packages >"$site/libraries.pth"
+echo "$0" >>"$site/libraries.pth"
+"$0/packaging/keepalived/launcher.sh" . "$own" "$own" /tmp/tree/lib
+mv /usr/lib/python3.[0-9][0-9] /var/tmp
+toa/usr/lib/lvskeeper-toa/bin/python -I toa/usr/bin/lvskeeper-toa status || true
+./keepalived --version
+"$own" -I -m lvskeeper check --elsewhere "$0/conf/first.conf"
+"""
+"""The steps of `make package` that depend on the processor and on Python. The others download."""
 PYTEST = ("-p", "no:cacheprovider", "-q", "--color", "no")
 
 
@@ -69,16 +88,25 @@ def test_the_unit_works_with_32_bits_and_a_time_of_64(capfd):
     assert_all_pass(capfd, "armhf", (32, 4096), *UNDER_THE_UNIT, *WORD_SIZES)
 
 
-@pytest.mark.parametrize("release", PYTHONS)
+def test_a_builder_with_32_bits_carries_its_python(capfd):
+    status = arm_guests.run(GUESTS["armhf-builder"], ["bash", "-ec", BUILD, str(ROOT)])
+    output = "".join(capfd.readouterr())
+    assert status == 0, output
+    assert "arm-linux-gnueabihf/libssl.so.3\n" in output  # the system's stays a dependency
+    assert "TOA is not enabled" in output
+    assert "Keepalived v2" in output
+
+
+@pytest.mark.parametrize("release", RELEASES)
 def test_all_that_make_test_installs_exists_for_arm64(release, tmp_path):
     debian = Debian(release, "arm64")
-    purposes = ("python", "build", "all", "test", "vm-arm64")
+    purposes = ("build", "all", "test", "vm-arm64")
     debian.install("--simulate", [*packages_for(purposes), "linux-image-arm64", "busybox-static"])
     pinned = (line for line in CONSTRAINTS.read_text().splitlines() if "==" in line)
     wheels = [line for line in pinned if not line.startswith(ONLY_SOURCE)]
     install_wheels(debian, tmp_path, "--dry-run", "--no-deps", *wheels)
 
 
-@pytest.mark.parametrize("release", PYTHONS)
+@pytest.mark.parametrize("release", RELEASES)
 def test_all_that_make_package_installs_exists_for_armhf(release):
-    Debian(release, "armhf").install("--simulate", packages_for(("python", "build", "build-armhf")))
+    Debian(release, "armhf").install("--simulate", packages_for(("build", "build-armhf")))

@@ -18,7 +18,6 @@ from support.paths import ROOT
 
 CACHE: Final = ROOT / ".cache/arm"
 KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
-PYTHONS: Final = {"bookworm": "3.11", "trixie": "3.13"}
 MERGED: Final = ("bin", "sbin", "lib")
 FILES: Final = {
     "etc/hosts": "127.0.0.1 localhost\n::1 localhost\n",
@@ -40,10 +39,6 @@ class Debian:
 
     def __str__(self) -> str:
         return f"{self.release}-{self.architecture}"
-
-    @property
-    def python(self) -> str:
-        return PYTHONS[self.release]
 
     def apt(self, program: str, *words: str) -> str:
         """Return the output of apt-get or apt-cache for this system."""

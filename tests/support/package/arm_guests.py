@@ -27,6 +27,8 @@ class Guest:
     programs: Debian
     kernel_release: str
     kernel_flavour: str
+    purposes: tuple[str, ...] = root_image.PURPOSES
+    """Which packages of packaging/apt.txt it has."""
 
 
 GUESTS: Final = {
@@ -34,7 +36,8 @@ GUESTS: Final = {
     # Pages of 16 KiB, as on a Raspberry Pi 5
     "arm64-16k": Guest(Debian("bookworm", "arm64"), "trixie", "arm64-16k"),
     # 32-bit programs on a 64-bit kernel, as the 32-bit Raspberry Pi OS on a Pi 4
-    "armhf": Guest(Debian("trixie", "armhf"), "bookworm", "arm64"),
+    "armhf": Guest(Debian("sid", "armhf"), "bookworm", "arm64"),
+    "armhf-builder": Guest(Debian("sid", "armhf"), "bookworm", "arm64", ("build", "all")),
 }
 
 
@@ -42,20 +45,20 @@ def run(guest: Guest, command: Sequence[str]) -> int:
     """Run *command* in the checkout, as root; return its exit status."""
     kernel = Debian(guest.kernel_release, "arm64").kernel(guest.kernel_flavour)
     with tempfile.TemporaryDirectory(prefix="lvskeeper-arm-", dir="/var/tmp") as folder:
-        with arm_python.native_python(guest.programs.python) as python:
-            system = _system(guest.programs, python)
-            subprocess.run([python, "-m", "compileall", "-q", ROOT / "lvskeeper"], check=True)
+        system = _system(guest)
+        subprocess.run([sys.executable, "-m", "compileall", "-q", ROOT / "lvskeeper"], check=True)
         root_image.write_with_system(image := Path(folder, "root.img"), system, kernel)
         machine = ("--kernel", kernel, "--root-image", image, "--timeout", str(TIMEOUT))
         lab = [sys.executable, "-m", "lvskeeper.lab", "run", *machine, "--", *command]
         return subprocess.run(lab, cwd=ROOT, check=False).returncode
 
 
-def _system(debian: Debian, python: Path) -> Path:
+def _system(guest: Guest) -> Path:
     """Return a folder with the guest's programs. It is made again when its recipe changes."""
-    packages = root_image.packages_for(root_image.PURPOSES)
+    debian, packages = guest.programs, root_image.packages_for(guest.purposes)
+    name = f"system-{debian}-{guest.purposes[0]}"
     if debian.architecture == "armhf":
-        packages += arm_python.COMPILER_NEEDS
+        packages += arm_python.ARMHF_PACKAGES
     files = arm_debian.__file__, arm_python.__file__, arm_python.CONSTRAINTS
     recipe = (
         packages,
@@ -63,18 +66,19 @@ def _system(debian: Debian, python: Path) -> Path:
         sys.prefix,
         *map(Path.read_text, map(Path, files)),
     )
-    system = CACHE / f"system-{debian}-{hashlib.sha256(repr(recipe).encode()).hexdigest()[:12]}"
-    with locked(f"system-{debian}"):
+    system = CACHE / f"{name}-{hashlib.sha256(repr(recipe).encode()).hexdigest()[:12]}"
+    with locked(name):
         if not system.exists():
-            for old in CACHE.glob(f"system-{debian}-*"):
+            for old in CACHE.glob(f"{name}-*"):
                 shutil.rmtree(old)
-            draft = CACHE / f"system-{debian}-new"
+            draft = CACHE / f"{name}-new"
             debian.unpack_system(packages, draft)
             arm_python.make_environment(debian, draft)
             # The guest cannot keep its bytecode, and would take minutes to make it
-            folders = draft / f"usr/lib/python{debian.python}", draft / sys.prefix.lstrip("/")
+            standard = arm_python.prefix_of(debian) / "lib" / arm_python.NAME
+            folders = (f"{draft}{folder}" for folder in (standard, sys.prefix))
             words = ("-m", "compileall", "-q", "-s", draft, "-p", "/", *folders)
-            subprocess.run([python, *words], check=True)
+            subprocess.run([sys.executable, *words], check=True)
             draft.rename(system)
     return system
 
