@@ -25,6 +25,7 @@ lazy from lvskeeper.daemon.planning.dry_run import dry_run_main
 lazy from lvskeeper.daemon.router.role import router_main
 lazy from lvskeeper.daemon.runtime.first_process import fork_daemon
 lazy from lvskeeper.daemon.runtime.fork import name_process
+lazy from lvskeeper.daemon.runtime.gc_pause import GC
 lazy from lvskeeper.daemon.runtime.runtime_dir import remove_pid_file, write_pid_file
 lazy from lvskeeper.daemon.specs.role_name import RoleName
 lazy from lvskeeper.observe.events.event import Level
@@ -87,8 +88,6 @@ def _state_dir(args: argparse.Namespace) -> Path | None:
 
 
 def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | None) -> int:
-    from lvskeeper.daemon.runtime.gc_pause import GC
-
     with GC.paused():  # imports create little garbage
         import lvskeeper.daemon.specs.director  # noqa: F401 - all children need it, and share it so
         from lvskeeper.daemon.ipc.packets import packet_pair
