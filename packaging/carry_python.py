@@ -29,12 +29,13 @@ UNUSED: Final = (
     "venv", "test", "_test*", "_ctypes_test", "xx*", "_xx*", "__phello__", "idlelib", "turtle*",
     "tkinter", "_tkinter", "pydoc_data", "_pyrepl", "curses", "_curses*", "sqlite3", "_sqlite3",
     "dbm", "_dbm", "_gdbm", "profiling", "_remote_debugging", "_bz2", "_zstd", "_uuid",
+    "macholib",
     "readline",  # it is under the GPL
 )  # fmt: skip
 """Modules and folders of the standard library that neither lvskeeper nor its libraries need."""
 NOT_FOR_ONE_PROGRAM: Final = (
     "_hashlib", "_lzma", "asyncio", "decimal", "doctest", "email", "http", "multiprocessing",
-    "pdb", "pydoc", "ssl", "unittest", "urllib", "xml", "zlib",
+    "pdb", "pydoc", "ssl", "statistics", "unittest", "urllib", "xml", "zlib",
 )  # fmt: skip
 """The standard library imports them only in self-tests, for rare uses, or if they are there."""
 IMPORTED_BY_NAME: Final = ("encodings/*", "_sysconfig*", "LICENSE*")
