@@ -80,8 +80,7 @@ move_to() {
 }
 move_to "$tree"
 for program in $python python3; do
-    "$tree/bin/$program" -I -c \
-        'import lvskeeper.daemon.director.role, lvskeeper.daemon.router.role, lvskeeper.cli.top_app'
+    "$tree/bin/$program" -IB packaging/import_all.py
 done
 "$tree/bin/python3" -I -c 'import ctypes; ctypes.CDLL("libbpf.so.1")'
 move_to $home

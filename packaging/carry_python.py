@@ -27,7 +27,7 @@ SYSTEM: Final = ("/lib", "/usr/lib", "/etc")
 UNUSED: Final = (
     "__pycache__", "*-packages", "sitecustomize", "EXTERNALLY-MANAGED", "config-*", "ensurepip",
     "venv", "test", "_test*", "_ctypes_test", "xx*", "_xx*", "__phello__", "idlelib", "turtle*",
-    "tkinter", "_tkinter", "pydoc_data", "_pyrepl", "curses", "_curses*", "sqlite3", "_sqlite3",
+    "tkinter", "_tkinter", "pydoc_data", "_pyrepl", "curses", "_curses*",
     "dbm", "_dbm", "_gdbm", "profiling", "_remote_debugging", "_bz2", "_zstd", "_uuid",
     "macholib",
     "readline",  # it is under the GPL

@@ -21,5 +21,4 @@ ln -sr "$site/lvskeeper" "$tree/lvskeeper"
 
 # -s and -p take the build's place off the names in tracebacks
 "${own[@]}" -m compileall -q -j 0 -s "$tree" -p "$place" "$tree"/lib*
-"${own[@]}" -c \
-    'import lvskeeper.daemon.director.role, lvskeeper.daemon.router.role, lvskeeper.cli.top_app, ssl'
+"${own[@]}" packaging/import_all.py

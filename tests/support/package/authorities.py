@@ -50,4 +50,4 @@ def assert_trusts_the_system(run, add_authority):
     steps = (START, AWAIT.format("certificate is not accepted"), add_authority)
     ending = (AWAIT.format("trust  *MASTER"), "systemctl stop trust trust-server")
     for step in (*steps, *ending):
-        run(f"mkdir -p /root/trust; cd /root/trust\n{step}")
+        run(f"mkdir -p /root/trust/state; cd /root/trust\n{step}")
