@@ -51,7 +51,7 @@ def run(args: argparse.Namespace) -> int:
         choose_ipvs_namespace(namespaces.ipvs)
     left = asyncio.run(clean_up(args.run_dir, roles, _mains(args.run_dir))) if roles else ()
     namespace = "" if roles else namespaces.daemon  # with roles, it is entered already
-    swept = [] if args.vips else _sweep(args.run_dir, namespace)
+    swept = [] if args.vips else _sweep(namespace)
     if args.output == "json":
         print_json({"roles": [name.value for name in roles], "left": left, "removed": swept})
     elif swept or not roles:
@@ -61,7 +61,7 @@ def run(args: argparse.Namespace) -> int:
     return ExitStatus.KERNEL if left else ExitStatus.OK
 
 
-def _sweep(run_dir: Path, namespace: str) -> list[str]:
+def _sweep(namespace: str) -> list[str]:
     """Remove the tables and programs that no state file names; return their names."""
     try:
         if namespace:
@@ -71,7 +71,7 @@ def _sweep(run_dir: Path, namespace: str) -> list[str]:
     if another_daemon_runs():
         return []
     found = find_leftovers()
-    asyncio.run(remove_leftovers(found, run_dir))
+    asyncio.run(remove_leftovers(found))
     return found.names
 
 

@@ -7,19 +7,16 @@ import asyncio
 import contextlib
 import re
 from collections.abc import Collection
-from pathlib import Path
 from typing import NamedTuple
 
 from lvskeeper.core.fullnat.nft_parts import FAMILY
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.bpf.device_programs import detach, own_hooks
-from lvskeeper.kernel.bpf.libbpf import is_bpf_file_system
 from lvskeeper.kernel.bpf.objects import Hook
 from lvskeeper.kernel.network.neighbour_table import NeighbourTable
 from lvskeeper.kernel.nft import own_flows
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import lasting_tables
-from lvskeeper.kernel.system.safe_paths import held, remove
 from lvskeeper.kernel_names import PREFIX, numbered
 
 
@@ -49,11 +46,10 @@ def find_leftovers(spared: Collection[str] = ()) -> Leftovers:
     return Leftovers(tuple(sorted(tables)), own_hooks())
 
 
-async def remove_leftovers(found: Leftovers, run_dir: Path) -> None:
+async def remove_leftovers(found: Leftovers) -> None:
     """Remove *found* from the kernel. Raises :class:`OperatorError`."""
     for hook, devices in found.hooks.items():
         await asyncio.to_thread(detach, hook, devices)
-    _unpin(run_dir / "bpf")
     if numbered(own_flows.TABLE) in found.tables:
         with contextlib.closing(NeighbourTable()) as neighbours:
             await asyncio.to_thread(neighbours.release_all)
@@ -62,11 +58,3 @@ async def remove_leftovers(found: Leftovers, run_dir: Path) -> None:
             # After "add", "delete" succeeds whether the table is still there or not
             names = [f"table {FAMILY} {name}" for name in found.tables]
             await nft.apply("".join(f"add {name}\ndelete {name}\n" for name in names))
-
-
-def _unpin(folder: Path) -> None:
-    """Free the programs that version 0.1.0 has loaded for the daemon."""
-    with contextlib.suppress(OSError), held(folder) as pins:
-        if is_bpf_file_system(pins):
-            for pin in pins.glob("*_0_1_0/*"):
-                remove(pin)

@@ -589,7 +589,7 @@ class Reconciler:
     async def _remove_leftovers(self) -> None:
         # The router removes its own table.
         found = await asyncio.to_thread(find_leftovers, vip_firewall.own_tables())
-        await remove_leftovers(found, self.run_dir)
+        await remove_leftovers(found)
 
     async def _remove_addresses(self) -> None:
         await self.addresses.remove_all()

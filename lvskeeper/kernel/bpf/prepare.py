@@ -3,7 +3,7 @@
     python3 -m lvskeeper.kernel.bpf.prepare RUN_DIR USER
 
 Run it as root before the daemon. The loader goes on in the background until its socket in RUN_DIR
-is removed or replaced. Units of version 0.1.0 call it with a third argument, which has no effect.
+is removed or replaced.
 """
 
 import contextlib

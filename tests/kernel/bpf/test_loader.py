@@ -44,8 +44,8 @@ class Place:
         self.user = as_nobody(folder)
 
     def start_loader(self) -> None:
-        module = "lvskeeper.kernel.toa.prepare"
-        command = [sys.executable, "-m", module, self.run_dir, "nobody", "/etc/lvskeeper"]
+        module = "lvskeeper.kernel.bpf.prepare"
+        command = [sys.executable, "-m", module, self.run_dir, "nobody"]
         subprocess.run(command, check=True, capture_output=True)
 
     def use(self, user: list[str]) -> subprocess.CompletedProcess[str]:

@@ -1,1 +1,0 @@
-"""Keeps working a command that copies of the 0.1.0 unit file still call."""
