@@ -18,8 +18,7 @@
       when: file is not changed
       register: status
       check_mode: false
-      # Older versions lack the field, and so get a reload in each run.
-      changed_when: (status.stdout | from_json).changed_files | default(["unknown"]) | length > 0
+      changed_when: (status.stdout | from_json).changed_files | length > 0
 
     - name: Apply it
       when: file is changed or status is changed

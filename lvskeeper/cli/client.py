@@ -62,8 +62,6 @@ class Client:
             escaped = "".join(f"%{byte:02X}" for byte in virtual_server.encode(errors="replace"))
             query = f"?virtual_server={escaped}"
         status, body = self.exchange("GET", f"/snapshot{query}")
-        if status == 400 and query:
-            return self.snapshot()  # an older daemon does not know the query
         # If a role has a problem, the status is not 200, but the body is still a snapshot.
         if status == 200 or b'"daemon"' in body[:64]:
             return _decode(body, Snapshot)

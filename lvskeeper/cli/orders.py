@@ -166,6 +166,7 @@ def carry_out(
     waits = getattr(args, "wait", False) or idle < inf
     until = time.monotonic() + getattr(args, "limit", inf)
     request: dict[str, object] = {"action": action, "server": servers[0]}
+    request["more_servers"] = servers[1:]
     request |= {name: value for name, value in fields.items() if value is not None}
     lifts = action in ("undrain", "enable")
     if lifts and args.if_needed:
@@ -173,9 +174,10 @@ def carry_out(
     before = client.get("/overrides", OverridesView).orders if lifts or text else ()
     if lifts and waits:
         with reporting_failure(args, changed=False, orders=[], lifted=[]):
-            _wait_for_health(client, _post(client, request | {"dry_run": True}, servers), until)
+            plan = client.post("/overrides", request | {"dry_run": True}, OverridesView)
+            _wait_for_health(client, plan, until)
     with reporting_failure(args, orders=[], lifted=[]):
-        answer = _post(client, request, servers)
+        answer = client.post("/overrides", request, OverridesView)
     given, lifted = [*answer.orders], _lifted(client, before) if lifts else []
     if text:
         lines = [*(describe(order) + _replaced(order, before) for order in given), *lifted]
@@ -197,18 +199,6 @@ def carry_out(
             result = {"changed": answer.changed, "orders": given, "lifted": lifted}
             print_json(result | _nodes(answer))
     return status
-
-
-def _post(client: Client, request: dict[str, object], servers: Sequence[str]) -> OverridesView:
-    more = {"more_servers": servers[1:]} if servers[1:] else {}
-    try:
-        return client.post("/overrides", request | more, OverridesView)
-    except OperatorError as error:
-        if not (more and "`more_servers`" in error.message):
-            raise
-    # A daemon of an older version takes one at a time.
-    answers = [_post(client, request | {"server": name}, [name]) for name in servers]
-    return replace(answers[-1], orders=tuple(new for part in answers for new in part.orders))
 
 
 def _wait_for_health(client: Client, plan: OverridesView, until: float) -> None:
@@ -494,7 +484,7 @@ def _draining(orders: Sequence[SharedOrder], served: set[tuple[str, str]]) -> li
 def _drains(director: DirectorHealth, subjects: set[tuple[str, str]]) -> list[SharedOrder]:
     return [
         order
-        for order in director.orders or ()
+        for order in director.orders
         if order.subject in subjects and order.override and order.override.kind != "weight"
     ]
 
@@ -502,7 +492,7 @@ def _drains(director: DirectorHealth, subjects: set[tuple[str, str]]) -> list[Sh
 def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[SharedOrder] | None:
     """Return the state of *orders* on *director*; ``None`` if it lacks one of them."""
     held = {
-        (order.subject, order.stamp): order for order in director.orders or () if order.override
+        (order.subject, order.stamp): order for order in director.orders if order.override
     }
     found = [
         held.get((order.subject, order.stamp)) for order in orders if director.has(order.subject)

@@ -36,5 +36,5 @@ def unloaded_files(client: Client) -> list[str]:
     """Return the files on the disk that differ from the running configuration."""
     try:
         return changed_files(client.get("/files", FilesView))
-    except OperatorError:  # an older daemon does not know the request
+    except OperatorError:  # the daemon has stopped since the snapshot, which is still of use
         return []

@@ -21,10 +21,11 @@ RELEASED = [
 
 
 @pytest.mark.parametrize(("kind", "fields"), RELEASED)
-def test_a_view_keeps_its_released_fields_and_is_known_by_them_alone(kind, fields):
-    old = {"text": "it fails", "hint": "", "part": "", "of_file": False, "keyword": ""} | fields
-    assert msgspec.to_builtins(ProblemView.of(kind, "it fails")) == old | {"kind": kind.label}
-    assert msgspec.convert(old, ProblemView).known_kind is kind
+def test_a_view_keeps_its_released_fields(kind, fields):
+    usual = {"text": "it fails", "hint": "", "part": "", "of_file": False, "keyword": ""}
+    sent = usual | fields | {"kind": kind.label}
+    assert msgspec.to_builtins(ProblemView.of(kind, "it fails")) == sent
+    assert msgspec.convert(sent, ProblemView).known_kind is kind
 
 
 def test_a_kind_of_a_later_version_reads_as_the_nearest_one():

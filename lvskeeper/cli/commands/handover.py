@@ -68,11 +68,13 @@ def run(args: argparse.Namespace) -> int:
     client = Client(args.run_dir)
     text = args.output == "text"
     before = client.get("/handover", HandoverProgressView)
-    request = {"cancel": args.cancel, "reason": args.reason}
-    if before.instances or args.instances:  # a daemon of an older version knows neither
-        request |= {"instances": args.instances, "force": args.force}
-    if args.if_needed:
-        request["if_needed"] = True
+    request = {
+        "cancel": args.cancel,
+        "reason": args.reason,
+        "instances": args.instances,
+        "force": args.force,
+        "if_needed": args.if_needed,
+    }
     serves = any(instance.state == "MASTER" for instance in before.instances)
     snapshot = _try_snapshot(client) if serves and not args.cancel else None
     with reporting_failure(args, ready=False):

@@ -196,8 +196,8 @@ class Cluster:
         own = directors.get(self._spec.own)
         for name in problems.keys() & directors.keys():
             if not directors[name].shares:
-                problems[name] = "its file lacks share_orders, or its version does"
-            elif own is not None and lacks_orders(directors[name], own.orders or ()):
+                problems[name] = "its file lacks share_orders"
+            elif own is not None and lacks_orders(directors[name], own.orders):
                 problems[name] = problems[name] or "it has not taken all orders"
         return msgspec.json.encode(replace(given, shared=True, nodes=problems))
 
@@ -207,7 +207,7 @@ class Cluster:
         if view is None or view.director is None:
             raise RequestError("unavailable", f"{name} does not answer")
         if self._spec.shares_orders and view.director.shares:
-            await self._adopt(MergeOverrides(view.director.orders or ()))
+            await self._adopt(MergeOverrides(view.director.orders))
         await self._adopt(MergeDenials(view.director.denials))
         self._soon.set()
 
@@ -223,7 +223,7 @@ class Cluster:
         if (own := directors.get(view.own)) is None:
             return False
         sharing = [director for director in directors.values() if director.shares]
-        offered = [order for director in sharing for order in director.orders or ()]
+        offered = [order for director in sharing for order in director.orders]
         denials = {order for director in directors.values() for order in director.denials}
         with contextlib.suppress(RequestError):  # the next comparison tries again
             if self._spec.shares_orders and (later := later_orders(offered, own)):

@@ -28,7 +28,7 @@ def reports_of(view: ClusterView) -> dict[str, NodeReport]:
     for node in view.nodes:
         if node.view is not None and node.view.director is not None:
             services = node.view.director.virtual_servers
-            orders = node.view.director.orders or ()
+            orders = node.view.director.orders
             out = {
                 order.subject for order in orders if order.override and not order.override.weight
             }
@@ -70,13 +70,13 @@ def later_orders(
     orders: Iterable[SharedOrder], director: DirectorHealth
 ) -> tuple[SharedOrder, ...]:
     """Return the *orders* that are later than what *director* knows of their subjects."""
-    known = {order.subject: order.stamp for order in director.orders or ()}
+    known = {order.subject: order.stamp for order in director.orders}
     return tuple(order for order in orders if order.stamp > known.get(order.subject, (0.0, "")))
 
 
 def lacks_orders(director: DirectorHealth, orders: Iterable[SharedOrder]) -> bool:
     """Return whether any of *orders* would change what *director* does."""
-    held = {order.subject for order in director.orders or () if order.override}
+    held = {order.subject for order in director.orders if order.override}
     return any(
         director.has(order.subject) if order.override else order.subject in held
         for order in later_orders(orders, director)

@@ -360,7 +360,7 @@ def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
         case GetSnapshot():
             return IpvsProcessView(now)
         case GetNode():
-            return DirectorHealth({}, (), orders=())
+            return DirectorHealth({}, ())
         case GetReadiness():
             return Readiness()
         case ListOverrides():

@@ -63,7 +63,7 @@ def peer_roles(snapshot: Snapshot) -> list[PeerRole]:
 def _role(instance: NodeInstance) -> tuple[str, str, str]:
     """Return the state, the obstacle and the remark."""
     state = instance.role
-    failed = [f"{name} fails" for name in instance.failures or ()]
+    failed = [f"{name} fails" for name in instance.failures]
     if instance.lacks and not (failed or instance.faults):
         obstacle = f"its file lacks {in_words(instance.lacks)}"
         return state, obstacle, obstacle
@@ -87,8 +87,7 @@ def _remark_on_healthy(instance: NodeInstance) -> str:
     waits = "it is handed over" if instance.handed_over else instance.waits
     if waits:
         return f"takes over only if the master fails, because {waits}"
-    unknown = ", but its version reports no failed checks" if instance.failures is None else ""
-    return f"could take over{unknown}"
+    return "could take over"
 
 
 def unknown_backups(snapshot: Snapshot) -> bool:

@@ -31,7 +31,7 @@ _KEYWORDS: Final = {
     ProblemKind.CERTIFICATE_EXPIRES: "expiry_warning",
     ProblemKind.TABLE_FULL: "full table",
 }
-"""The :attr:`ProblemView.keyword` of some kinds: their heading, and all that older versions see."""
+"""The :attr:`ProblemView.keyword` of some kinds, which is their heading."""
 
 
 @final
@@ -48,7 +48,7 @@ class ProblemView(Struct, frozen=True):
     keyword: str = ""
     """The keyword or the subject that does not work, although the kernel has refused nothing."""
     kind: str = ""
-    """The label of its kind; empty from an older version."""
+    """The label of its kind."""
 
     @classmethod
     def of(
@@ -60,12 +60,11 @@ class ProblemView(Struct, frozen=True):
 
     @property
     def known_kind(self) -> ProblemKind:
-        """Its kind, or the nearest one if another version has made it."""
+        """Its kind, or the nearest one if a later version has made it."""
         if kind := ProblemKind.__members__.get(self.kind.upper()):
             return kind
         if self.keyword:
-            kinds = (kind for kind, keyword in _KEYWORDS.items() if keyword == self.keyword)
-            return next(kinds, ProblemKind.FEATURE_FAILS)
+            return ProblemKind.FEATURE_FAILS
         return ProblemKind.FILE_UNUSABLE if self.of_file else ProblemKind.KERNEL_REFUSES
 
     @property

@@ -57,11 +57,8 @@ class DirectorHealth(msgspec.Struct, frozen=True):
     """Virtual addresses that the node has on a device, where a routing daemon finds them."""
     denials: tuple[Denial, ...] = ()
     """The orders of ``lvskeeper deny`` that it knows, also ended ones."""
-    orders: tuple[SharedOrder, ...] | None = None
-    """Its ``drain``, ``weight`` and ``disable`` orders, also ended ones.
-
-    ``None`` if the node runs an older version.
-    """
+    orders: tuple[SharedOrder, ...] = ()
+    """Its ``drain``, ``weight`` and ``disable`` orders, also ended ones."""
     shares: bool = False
     """Whether its file has ``share_orders``."""
 
@@ -85,8 +82,8 @@ class NodeInstance(msgspec.Struct, frozen=True):
     faults: tuple[str, ...] = ()
     """With its impairments."""
     handed_over: bool = False
-    failures: tuple[str, ...] | None = None
-    """The failed tracked objects that lower its priority; ``None`` from older versions."""
+    failures: tuple[str, ...] = ()
+    """The failed tracked objects that lower its priority."""
     waits: str = ""
     """Why it leaves the addresses to a master that works."""
     addresses: int = 0
@@ -129,7 +126,7 @@ class NodeView(msgspec.Struct, frozen=True):
     problem: str = ""
     """Why the IPVS process did not respond."""
     instances: tuple[NodeInstance, ...] | None = None
-    """``None`` if it has no VRRP, its router did not respond, or it runs an older version."""
+    """``None`` if it has no VRRP, or its router did not respond."""
 
 
 @final
@@ -163,7 +160,7 @@ class NodeSummary(msgspec.Struct, frozen=True):
     version: str
     configuration: str
     orders: int | None
-    """Number of orders in force; ``None`` if the node does not report them."""
+    """Number of orders in force; ``None`` if its IPVS process did not respond."""
     instances: dict[str, NodeInstance] | None = None
     """Its instances by their names on the node that has asked; ``None`` if it reports none."""
 
@@ -240,7 +237,6 @@ class ClusterView(msgspec.Struct, frozen=True):
                 order.subject: _kind(order.override) for order in director.orders if order.override
             }
             for name, director in self.directors.items()
-            if director.orders is not None
         }
         found = []
         for subject in sorted(set().union(*held.values())):

@@ -25,8 +25,7 @@ def views(snapshot):
 @pytest.mark.parametrize(
     ("state", "more", "words", "problems"),
     [
-        ("BACKUP", {"failures": ()}, "BACKUP of one; could take over", 0),
-        ("BACKUP", {}, "its version reports no failed checks", 0),
+        ("BACKUP", {}, "BACKUP of one; could take over", 0),
         ("BACKUP", {"lacks": ("192.0.2.102",)}, "its file lacks 192.0.2.102", 1),
         ("BACKUP", {"handed_over": True}, "only if the master fails, because it is handed over", 0),
         ("INIT", {}, "is starting", 0),
@@ -47,7 +46,7 @@ def test_a_master_that_is_not_joined_says_what_it_cannot_know():
 
 @pytest.mark.parametrize("kind", [ProblemKind.TWO_MASTERS, ProblemKind.ADDRESS_CLAIMED], ids=str)
 def test_rejected_adverts_are_not_called_missing(kind):
-    rejected = ProblemView("wrong password", "Use one password.", "one", keyword="rejected adverts")
+    rejected = ProblemView.of(ProblemKind.ADVERTS_REJECTED, "wrong password", "Use one password.", "one")
     snapshot = made.with_router(made.cases()[kind], refusals=(rejected,))
     first = list_problems(snapshot)[0]
     assert (first.kind, first.cause, first.step) == (kind, rejected.text, rejected.hint)
