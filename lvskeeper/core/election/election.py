@@ -363,8 +363,8 @@ class Election:
                 question = msgspec.msgpack.decode(message.content, type=Question)
                 effects = self.review(now)
                 self._changed.add(key)
-                return [*effects, *self._inquiry.on_question(key, message, question, now)]
-            answer = readiness.read_answer(message.content)
+                return [*effects, *self._inquiry.on_question(key, message.sender, question, now)]
+            answer = msgspec.msgpack.decode(message.content, type=Answer)
         except msgspec.DecodeError:
             return []
         seat = self._seats[key]
@@ -400,10 +400,8 @@ class Election:
         seat.stranger_queried = now
         return [*self._inquiry.query([key], now)]
 
-    def query(self, keys: list[InstanceKey], now: float, *, old_too: bool) -> list[out.Effect]:
-        """Ask the peers, with *old_too* also older versions; they send the next changes too."""
-        if old_too:
-            return [*self._inquiry.query(keys, now, old_too=keys)]
+    def query(self, keys: list[InstanceKey], now: float) -> list[out.Effect]:
+        """Ask the peers for their conditions; they send the next changes too."""
         return [*self._inquiry.query(keys, now)]
 
     def query_services(self, keys: Collection[InstanceKey], now: float) -> list[out.Effect]:
@@ -588,9 +586,8 @@ class Election:
             yield out.Waits(key, seat.reported)
 
     def _poll(self, keys: Collection[InstanceKey], now: float) -> Iterator[out.Effect]:
-        kept = {key for key in keys if self._own[key].is_kept_back}
-        yield from self._inquiry.query(sorted(keys), now, old_too=kept)
-        returning = [key for key in sorted(kept) if self._may_hand_back(key, now)]
+        yield from self._inquiry.query(sorted(keys), now)
+        returning = [key for key in sorted(keys) if self._may_hand_back(key, now)]
         is_due = now - self._services_queried >= 0.9 * SERVICES_INTERVAL
         if returning and is_due:
             self._services_queried = now
@@ -615,7 +612,8 @@ class Election:
             instance.spec.number,
             instance.priority,
             readiness.shortened(problem),
-            bool(own.lowered),
+            unused=False,
+            services=None,
             condition=own,
             failures=readiness.shortened(", ".join(seat.failures)),
             excluded=tuple(sorted(seat.excluded))[: readiness.MAX_EXCLUDED],

@@ -6,9 +6,9 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.states import Fault, FaultKind, State, fault_names
-from lvskeeper.core.vrrp.wire.readiness import HANDED_OVER, IMPAIRED, IN_FAULT, STARTING
 
 FULL: Final = "its conntrack table is full"
+HANDED_OVER: Final = "is handed over itself; run `lvskeeper handover --cancel` there"
 
 _DERIVED: Final = frozenset({
     FaultKind.SILENT_LINK, FaultKind.UNUSABLE_LINK, FaultKind.NO_IP, FaultKind.HANDOVER,
@@ -100,9 +100,9 @@ class Fall:
 def problem_of(instance: Instance, wait: str, *, handed_over: bool) -> str:
     """Return why *instance* should not be master, as a clause without subject."""
     if instance.state is State.INIT or instance.tracking.waiting:
-        return STARTING
+        return "is still starting"
     if names := fault_names(instance.blocking or instance.impairments):
-        verdict = IN_FAULT if instance.blocking else IMPAIRED
+        verdict = "is in FAULT" if instance.blocking else "is impaired"
         return f"{verdict}: {', '.join(names)}"
     if handed_over:
         return HANDED_OVER

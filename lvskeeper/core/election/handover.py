@@ -34,18 +34,6 @@ class Terms(NamedTuple):
     """The priority that the peer had lost, also by failures that this director shared."""
 
 
-class _Form(NamedTuple):
-    """How well a peer is: its loss of priority, and its present priority."""
-
-    loss: int
-    priority: int
-
-    def is_worse_than(self, other: _Form) -> bool:
-        if self.loss != other.loss:
-            return self.loss > other.loss
-        return self.priority < other.priority
-
-
 @final
 class Handover:
     """An order with its *terms*; with *leaving*, the master must give up its role now."""
@@ -54,8 +42,8 @@ class Handover:
         self.terms: Final = terms
         self.leaving = leaving
         self._accepted = terms.lowered
-        self._best: dict[Address, _Form] = {}
-        """The least loss of each peer since the order, and its highest priority then."""
+        self._least_loss: dict[Address, int] = {}
+        """Of each peer, since the order."""
         self._assumes_peer = terms.unchecked
         self._left = -inf
         self._returns = 0
@@ -85,30 +73,17 @@ class Handover:
             self._assumes_peer = self.terms.unchecked and self.hands_back and not has_failed
 
     def counted(self, peer: Condition) -> Condition:
-        """Add to *peer* whether its failures were accepted, or have come after the order.
-
-        The loss is the same for all members of a sync group. An older version has only a flag for
-        it, so there the priority shows a further failure.
-        """
+        """Add to *peer* whether its failures were accepted, or have come after the order."""
         if peer.master:
             self._accepted = min(self._accepted, peer.lowered)
             self._had_successor = True
-        has_results = peer.priority != 0 and peer.able and not peer.waits  # not so at its start
+        has_results = peer.able and not peer.waits  # not so at its start
         if has_results:
-            present = _Form(peer.lowered, peer.priority)
-            best = self._best_of(peer.source)
-            if best is None or not present.is_worse_than(best):
-                self._best[peer.source] = present
-            elif peer.lowered:
+            least = self._least_loss.get(peer.source, self.terms.known_loss)
+            if least is not None and peer.lowered > least:
                 return replace(peer, has_new_failure=True)
+            self._least_loss[peer.source] = peer.lowered
         return replace(peer, is_excused=peer.lowered <= self._accepted)
-
-    def _best_of(self, source: Address) -> _Form | None:
-        if source in self._best:
-            return self._best[source]
-        if self.terms.known_loss is None:
-            return None
-        return _Form(self.terms.known_loss, priority=0)
 
     def may_resign(self, peers: Iterable[Condition]) -> bool:
         """Return whether the master may leave before one of the *peers* has taken over.

@@ -5,7 +5,7 @@ sends nothing but adverts. While questions arrive, each change of the condition 
 A peer that cannot send gets an introduction instead.
 """
 
-from collections.abc import Callable, Collection, Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from itertools import count
 from math import inf
 from typing import Final, NamedTuple, final
@@ -34,13 +34,16 @@ class Answered(NamedTuple):
     """The last answer of a peer."""
 
     answer: Answer
-    condition: Condition
     received: float
+
+    @property
+    def condition(self) -> Condition:
+        """The condition that it publishes."""
+        return self.answer.condition
 
 
 class _Asker(NamedTuple):
     question: Question
-    unsummed: bool
     received: float
 
 
@@ -56,7 +59,6 @@ class Inquiry:
         self._serials: Final = count(int.from_bytes(sender) % 2**30)
         self._open: dict[int, float] = {}
         """When each recent question was sent."""
-        self._queried: Final[dict[InstanceKey, float]] = {}
         self._introduced: Final[dict[InstanceKey, float]] = {}
         self._answers: Final[dict[InstanceKey, dict[Address, Answered]]] = {}
         self._askers: Final[dict[InstanceKey, dict[bytes, _Asker]]] = {}
@@ -65,7 +67,7 @@ class Inquiry:
 
     def keep_only(self, keys: Container[InstanceKey]) -> None:
         """Forget the instances that are not among *keys*, and their peers."""
-        for table in (self._queried, self._introduced, self._answers, self._askers):
+        for table in (self._introduced, self._answers, self._askers):
             for key in [key for key in table if key not in keys]:
                 del table[key]
         for peer in set(self.services).difference(*self._answers.values()):
@@ -73,38 +75,21 @@ class Inquiry:
 
     # -- own questions
 
-    def query(
-        self, keys: Iterable[InstanceKey], now: float, *, old_too: Collection[InstanceKey] = ()
-    ) -> Iterator[SendMessage]:
-        """Ask for the conditions of *keys*.
-
-        For the instances *old_too*, it repeats a question in the frame of older versions, unless a
-        newer peer has answered that it is well.
-        """
+    def query(self, keys: Iterable[InstanceKey], now: float) -> list[SendMessage]:
+        """Ask for the conditions of *keys*."""
         question = self._question(now, with_services=False)
-        for key in keys:
-            yield self._message(key, question, unsummed=False)
-            is_repeated = now - self._queried.get(key, -inf) < 2 * QUESTION_INTERVAL
-            self._queried[key] = now
-            answers = (found.answer for found in self.answers(key, now).values())
-            is_enough = any(answer.condition and not answer.problem for answer in answers)
-            if is_repeated and key in old_too and not is_enough:
-                yield self._message(key, question, unsummed=True)
+        return [self._message(key, question) for key in keys]
 
     def query_services(
         self, keys: Iterable[InstanceKey], now: float
     ) -> Iterator[SendMessage | NeedServices]:
         """Ask each peer of *keys* once what it serves, and this director too."""
         question = self._question(now, with_services=True)
-        ways: dict[Address, tuple[InstanceKey, bool]] = {}
-        for key in keys:
-            for source, found in self.answers(key, now).items():
-                is_old = found.answer.condition is None
-                ways[source] = key, is_old
+        ways = {source: key for key in keys for source in self.answers(key, now)}
         if ways:
             yield NeedServices()
-        for key, is_old in dict.fromkeys(ways.values()):
-            yield self._message(key, question, unsummed=is_old)
+        for key in dict.fromkeys(ways.values()):
+            yield self._message(key, question)
 
     def _question(self, now: float, *, with_services: bool) -> Question:
         oldest = now - SERVICES_TIMEOUT
@@ -120,7 +105,7 @@ class Inquiry:
             return False
         found = self._answers[key] = self.answers(key, now)
         if source in found or len(found) < MAX_PEERS:
-            found[source] = Answered(answer, answer.condition_from(source), now)
+            found[source] = Answered(answer, now)
             if answer.services is not None:
                 self.services[source] = answer.services, now
         return True
@@ -134,14 +119,14 @@ class Inquiry:
     # -- questions of the peers
 
     def on_question(
-        self, key: InstanceKey, message: wire.PeerMessage, question: Question, now: float
+        self, key: InstanceKey, sender: bytes, question: Question, now: float
     ) -> Iterator[SendMessage | NeedServices]:
-        """Answer *question*, and note it, so that its sender gets further answers."""
+        """Answer *question*, and note it, so that its *sender* gets further answers."""
         askers = self._askers[key] = self.askers(key, now)
-        if message.sender in askers or len(askers) < MAX_PEERS:
-            askers[message.sender] = asker = _Asker(question, message.unsummed, now)
+        if sender in askers or len(askers) < MAX_PEERS:
+            askers[sender] = asker = _Asker(question, now)
             if question.with_services:
-                self._waiting[key, message.sender] = asker
+                self._waiting[key, sender] = asker
                 yield NeedServices()
             else:
                 yield self._reply(key, asker)
@@ -154,7 +139,7 @@ class Inquiry:
         """Send the condition of *key* without a question, but no more often than questions come."""
         if now - self._introduced.get(key, -inf) >= QUESTION_INTERVAL:
             self._introduced[key] = now
-            yield self._message(key, replace(self._own_answer(key), serial=UNASKED), unsummed=False)
+            yield self._message(key, replace(self._own_answer(key), serial=UNASKED))
 
     def answer_fully(self, keys: Container[InstanceKey], own: Services) -> list[SendMessage]:
         """Send the answers for *keys* that have waited for the *own* services."""
@@ -170,9 +155,9 @@ class Inquiry:
 
     def _reply(self, key: InstanceKey, asker: _Asker, own: Services | None = None) -> SendMessage:
         answer = replace(self._own_answer(key), serial=asker.question.serial, services=own)
-        return self._message(key, answer, unsummed=asker.unsummed)
+        return self._message(key, answer)
 
-    def _message(self, key: InstanceKey, body: Question | Answer, *, unsummed: bool) -> SendMessage:
+    def _message(self, key: InstanceKey, body: Question | Answer) -> SendMessage:
         kind = wire.QUESTION if isinstance(body, Question) else wire.ANSWER
         data = msgspec.msgpack.encode(body)
-        return SendMessage(key, wire.PeerMessage(kind, self._sender, data, unsummed=unsummed))
+        return SendMessage(key, wire.PeerMessage(kind, self._sender, data))

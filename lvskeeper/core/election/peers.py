@@ -62,7 +62,7 @@ class PeerConditions:
         answers = {source: _with_links(found, source, own) for source, found in answered.items()}
         if self.watch is None or key not in self.watch.evidence:
             return answers
-        return answers | {peer.source: peer for peer in self.watch.conditions(key, answers, now)}
+        return answers | {peer.source: peer for peer in self.watch.conditions(key, now)}
 
     def compared(
         self, instance: Instance, own: Condition, order: Handover | None, now: float
@@ -164,9 +164,7 @@ class PeerConditions:
 def _lacks_resource(theirs: Resources | None, own: Resources | None) -> bool:
     if own is None or not own.names:
         return False
-    if theirs is None:
-        return True
-    return theirs.names is not None and not theirs.names.issuperset(own.names)
+    return theirs is None or not theirs.names.issuperset(own.names)
 
 
 def _with_links(found: Answered, source: Address, links: Condition) -> Condition:

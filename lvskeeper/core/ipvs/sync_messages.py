@@ -26,7 +26,7 @@ MAX_PEERS: Final = 64
 _VERSION: Final = 1
 _NODE: Final = Struct("!Q?")
 _IS_COMPLETE: Final = 0
-"""A beat lists :attr:`Beat.is_complete` as a peer with this id, which every release accepts."""
+"""A beat lists :attr:`Beat.is_complete` as a peer with this id."""
 _CONNECTION: Final = Struct("!BBHIHHHHII")
 """``struct ip_vs_sync_v4`` and ``v6`` up to their addresses."""
 _PER_MESSAGE: Final = 16

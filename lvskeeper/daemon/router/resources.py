@@ -167,17 +167,17 @@ class Resources(Component):
             ):
                 return Role.OTHER
             case _:  # during vrrp_startup_delay, only the answers show a master
-                answers = (last.answer for last in self._election.answers(key, now).values())
-                has_master = any(answer.condition and answer.condition.master for answer in answers)
+                answers = self._election.answers(key, now).values()
+                has_master = any(last.condition.master for last in answers)
                 return Role.OTHER if has_master else Role.OPEN
 
     def _peers(self, key: InstanceKey, now: float) -> dict[Address, Peer]:
         if key not in self._instances.machines:
             return {}
         return {
-            source: Peer(resources, last.received, condition)
+            source: Peer(resources, last.received, last.condition)
             for source, last in self._election.answers(key, now).items()
-            if (resources := last.answer.resources) and (condition := last.answer.condition)
+            if (resources := last.answer.resources)
         }
 
     def _inform_election(self, key: InstanceKey, unit: _Unit) -> None:
@@ -195,7 +195,7 @@ class Resources(Component):
                 self._driver.event(key, ev.Healed(old), now)
             if unit.queried_at is None or now - unit.queried_at >= 0.9 * QUESTION_INTERVAL:
                 unit.queried_at = now
-                self._driver.execute(self._election.query([key], now, old_too=False), now)
+                self._driver.execute(self._election.query([key], now), now)
 
     def _go_on(self, unit: _Unit, now: float) -> float | None:
         """Begin the next command if it is due. If it is due later, return when."""

@@ -157,14 +157,6 @@ def test_the_fall_of_a_master_ends_although_no_peer_asks():
     assert lb.receive(Question(7)).sent(Answer)[0].condition.lowered == 20
 
 
-@pytest.mark.parametrize(("old_too", "frames"), [(True, [False, True]), (False, [False])])
-def test_only_a_command_repeats_its_question_for_older_versions(old_too, frames):
-    lb = elected()
-    lb.election.query([KEY], lb.now, old_too=old_too)
-    again = lb.election.query([KEY], lb.now, old_too=old_too)
-    assert [sent.message.unsummed for sent in again] == frames
-
-
 @pytest.mark.parametrize("primary_only", [False, True])
 def test_with_primary_only_an_order_gives_a_second_primary_nothing(primary_only):
     lb = elected(primary_only=primary_only).hand_over(leave=True, unchecked=True).answer()

@@ -3,7 +3,7 @@
 import pytest
 from support.vrrp.machine_shorthand import KEY, START, backup, master, spec
 
-from lvskeeper.core.election.fitness import FULL, Facts, Fall, Health, problem_of
+from lvskeeper.core.election.fitness import HANDED_OVER, FULL, Facts, Fall, Health, problem_of
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Router
@@ -11,7 +11,6 @@ from lvskeeper.core.vrrp.spec import GroupSpec
 from lvskeeper.core.vrrp.states import HANDOVER, MUTE, Fault, FaultKind
 from lvskeeper.core.vrrp.tracking.priority import FAILED, Track, TrackId, TrackKind, evaluate
 from lvskeeper.core.vrrp.types import InstanceKey
-from lvskeeper.core.vrrp.wire.readiness import HANDED_OVER
 
 BACK = InstanceKey("eth1", 4, 52)
 SCRIPT = TrackId(TrackKind.SCRIPT, "haproxy")

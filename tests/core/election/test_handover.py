@@ -44,9 +44,9 @@ def test_a_failure_of_both_counts_when_it_has_ended_here():
     assert stays_away(Terms(), (80, 20), own=replace(OWN, lowered=0)) == [False]
 
 
-def test_a_further_failure_counts_on_an_older_version_that_has_only_a_flag():
-    older, states = replace(PEER, master=False), ((90, 1), (30, 1), (90, 1))
-    assert stays_away(Terms(lowered=1), *states, peer=older) == [True, False, True]
+def test_a_further_failure_counts_beside_an_accepted_one():
+    peer, states = replace(PEER, master=False), ((90, 10), (30, 70), (90, 10))
+    assert stays_away(Terms(lowered=10), *states, peer=peer) == [True, False, True]
 
 
 def test_a_lower_priority_by_a_reload_counts_only_while_the_peer_publishes_the_fall():
@@ -64,7 +64,7 @@ def leave_and_return(order, now, cause, *, seconds=5, peer=None):
     change(order, State.BACKUP, State.MASTER, now + seconds, cause=cause)
 
 
-@pytest.mark.parametrize("early", [{"priority": 0}, {"able": False}, {"waits": True}], ids=str)
+@pytest.mark.parametrize("early", [{"able": False}, {"waits": True}], ids=str)
 def test_a_peer_without_results_has_not_recovered_from_its_accepted_failure(early):
     order, peer = Handover(Terms(lowered=60)), Condition(PEER.source, 100)
     order.counted(replace(peer, **early))

@@ -6,14 +6,10 @@ import pytest
 from support.vrrp.elector import FATAL, IMPAIRING, SECOND, Elector, elected
 from support.vrrp.machine_shorthand import HIGH, KEY, LOW, START
 
-from lvskeeper.core.election.effects import NeedServices, SendMessage
+from lvskeeper.core.election.effects import NeedServices
 from lvskeeper.core.vrrp.states import HANDOVER
 from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage
 from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services, numbers_of
-
-
-def old_frames(lb):
-    return [sent.message.unsummed for sent in lb.take(SendMessage)]
 
 
 def test_a_healthy_director_sends_only_adverts_and_sets_no_timer():
@@ -24,9 +20,8 @@ def test_a_healthy_director_sends_only_adverts_and_sets_no_timer():
 def test_an_impaired_director_asks_at_once_and_then_each_second():
     lb = elected().track(IMPAIRING)
     assert [question.with_services for question in lb.sent(Question)] == [False]
-    assert (
-        old_frames(lb.run(0.5).answer(problem="is impaired", impaired=True).run(2)) == [False] * 2
-    )
+    lb.run(0.5).answer(problem="is impaired", impaired=True)
+    assert len(lb.run(2).sent(Question)) == 2
 
 
 def test_a_director_in_fault_does_not_ask():
@@ -37,26 +32,12 @@ def test_a_master_does_not_ask_because_of_a_reason_to_wait():
     assert not elected().problem().sent(Question)
 
 
-def test_only_a_repeated_question_also_has_the_old_frame():
-    lb = Elector().problem()
-    assert old_frames(lb) == [False]
-    assert old_frames(lb.run(1)) == [False, True]
-
-
-@pytest.mark.parametrize(
-    ("fields", "has_old"), [({}, False), ({"condition": None}, True), ({"problem": "fails"}, True)]
-)
-def test_only_a_new_peer_that_is_well_ends_the_old_frames(fields, has_old):
-    assert any(old_frames(Elector().problem().answer(**fields).run(1))) is has_old
-
-
-@pytest.mark.parametrize(("fields", "is_old"), [({}, False), ({"condition": None}, True)])
-def test_a_peer_is_asked_once_for_its_services_in_its_own_frame(fields, is_old):
+def test_a_peer_is_asked_once_for_its_services():
     lb = Elector((KEY, SECOND))
     assert not [*lb.election.query_services([KEY], lb.now)]
-    lb.answer(**fields).answer(SECOND, **fields)
+    lb.answer().answer(SECOND)
     need, sent = lb.election.query_services([KEY, SECOND], lb.now)
-    assert (need, sent.message.unsummed) == (NeedServices(), is_old)
+    assert (need, sent.message.kind) == (NeedServices(), QUESTION)
 
 
 def test_a_master_that_could_hand_back_asks_for_services_every_two_seconds():

@@ -226,7 +226,7 @@ def test_keepalived_gets_the_addresses_by_force_also_after_its_restart(tmp_path)
         site.traffic.wait_for(first)
         keepalived.start()
         wait_until(lambda: keepalived.entries("front"))
-        assert "it is keepalived or an older lvskeeper" in first.command("handover").stderr
+        assert "it is keepalived, which does not answer" in first.command("handover").stderr
         since = time.monotonic()
         assert first.command("handover", "--force").returncode == 0
         site.traffic.wait_for(second)

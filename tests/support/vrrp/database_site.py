@@ -40,7 +40,7 @@ def script_file():
 
 
 def for_other_peer(text):
-    """Return *text* as the guide wants it for keepalived or an older lvskeeper."""
+    """Return *text* as the guide wants it for keepalived."""
     lines = page(GUIDE).rpartition("```\n")[0].rpartition("```\n")[2]
     return text.replace("primary_only", "").replace("    interface", f"{lines}    interface")
 

@@ -23,7 +23,7 @@ TRACKS = WEIGHTED, IMPAIRING, FATAL
 DISK = "its disk is full"
 
 
-def resources(names=None):
+def resources(names=frozenset()):
     return Resources(True, True, False, True, False, 1, True, False, names)
 
 
@@ -123,7 +123,7 @@ class Elector:
 
     def serial(self):
         """Return the number of a new question."""
-        (sent,) = self.election.query([KEY._replace(vrid=255)], self.now, old_too=False)
+        (sent,) = self.election.query([KEY._replace(vrid=255)], self.now)
         return msgpack.decode(sent.message.content, type=Question).serial
 
     def answer(self, key=KEY, source=HIGH, **fields):
@@ -132,7 +132,7 @@ class Elector:
         condition = replace(Condition(source, 90), **state)
         number = self.router.instances[key].spec.number
         serial = fields.get("serial") or self.serial()
-        usual = Answer(serial, "lb2", number, 90, "", bool(condition.lowered), None, condition)
+        usual = Answer(serial, "lb2", number, 90, "", False, None, condition)
         return self.receive(replace(usual, **fields), key, source)
 
     def serve(self, *names, problem=""):

@@ -36,7 +36,7 @@ class Rival(NamedTuple):
     @property
     def vouches(self) -> bool:
         """Whether the copies of its adverts count."""
-        return self.reported.detail is None or self.reported.detail.vouches
+        return self.reported.detail.vouches
 
 
 @final
@@ -115,13 +115,7 @@ class Comparison:
 
 
 def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, now: float) -> None:
-    own = reach_of(links)
-    if theirs.detail is None:
-        # Its version knows no gateways, and counts a link that cannot be tested as failed.
-        lost = [link for link in links if link.any.failed]
-        other = own._replace(lost_links=own.lost_links + theirs.report.failed - len(lost))
-    else:
-        lost, other = [link for link in links if not link.is_whole], theirs.detail.condition.reach
+    own, other = reach_of(links), theirs.detail.condition.reach
     if other < own:
         direction = 1
     elif other > own:
@@ -133,7 +127,7 @@ def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, 
     # The better side must have passed its test after the failure began: it may only be slower to
     # notice a failure that both have.
     if direction > 0:
-        began = max((link.lost_since for link in lost if link.up), default=inf)
+        began = max((link.lost_since for link in links if link.up and not link.is_whole), default=inf)
         is_proven = theirs.passed_at > began
     else:
         is_proven = direction < 0 and passed_at(links, now) >= found.since
@@ -146,7 +140,7 @@ def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, 
 
 def _compare_proofs(found: _Difference, own: Proof | None, theirs: Reported, now: float) -> None:
     detail = theirs.detail
-    if own is None or detail is None or not detail.tested or detail.condition.proof is own:
+    if own is None or not detail.tested or detail.condition.proof is own:
         found.proof_differs_since, found.proof = inf, None
         return
     found.proof_differs_since = min(found.proof_differs_since, now)

@@ -17,7 +17,6 @@ from lvskeeper.core.vrrp.links.link import Link
 from lvskeeper.core.vrrp.links.spec import Unit, WatchSpec
 from lvskeeper.core.vrrp.links.virtual_mac import IDLE_TIMEOUT, VirtualMacTest
 from lvskeeper.core.vrrp.order import Condition, Proof, Reach
-from lvskeeper.units import Address
 
 REPAIRED: Final = "a link has failed a short time ago, and may flap"
 
@@ -85,7 +84,7 @@ class Evidence:
         test, proof = self.ip_test, Proof.ANSWER
         if test is not None:
             is_suspect = self.has_adverts or any(
-                rival.reported.detail and rival.reported.detail.has_adverts for rival in rivals
+                rival.reported.detail.has_adverts for rival in rivals
             )
             # A link that has never passed a heartbeat either may have been dead from the start.
             is_suspect = is_suspect or any(link.echoed == -inf for link in self.tested_links)
@@ -113,7 +112,6 @@ class Evidence:
             if self._is_undecided(spec, link, signs[link.name], rival, now):
                 self.vouches = False
         lost = [link.name for link in links if not link.is_whole]
-        lost = lost or [link.name for link in links if link.any.failed]  # for older versions
         self.findings = Findings(reach, proof, ", ".join(lost), self._wait(links, rivals, now))
 
     def _ways(self, spec: WatchSpec, links: Sequence[Link]) -> list[Link]:
@@ -134,7 +132,7 @@ class Evidence:
     ) -> None:
         """Begin or end the test; *ways* are the links of the adverts."""
         links, rivals = situation.links, situation.rivals
-        details = [rival.reported.detail for rival in rivals if rival.reported.detail]
+        details = [rival.reported.detail for rival in rivals]
         # If a link of the clients loses frames too, its own test decides.
         is_cut = any(
             link.name in spec.serving and link.echoed > -inf and not link.reaches_peer
@@ -195,19 +193,11 @@ class Evidence:
                 return unanswered(link)
         return REPAIRED if now < self.comparison.returns_at else ""
 
-    def condition_of(self, rival: Rival, source: Address, answer: Condition | None) -> Condition:
-        """Return the condition of *rival* as it counts here.
-
-        Of a version that publishes none, it completes the *answer* to a question, if any.
-        """
-        report, detail, _ = rival.reported
+    def condition_of(self, rival: Rival) -> Condition:
+        """Return the condition of *rival* as it counts here."""
         reach, proof = self.comparison.counted(rival.peer.node)
-        published = detail.condition if detail else answer or Condition(source)
         return replace(
-            published,
-            master=report.master,
-            able=report.able,
-            impaired=report.impaired,
+            rival.reported.detail.condition,
             reach=self.findings.reach if reach is None else reach,
             proof=self.findings.proof if proof is None else proof,
         )

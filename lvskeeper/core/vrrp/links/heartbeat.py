@@ -26,7 +26,7 @@ MAX_ADVERTS: Final = 16
 class UnitReport(NamedTuple):
     """The state of instances that need the same links, and are in the same condition.
 
-    Versions without :class:`Detail` read only this, so it cannot get more fields.
+    1.0.0 refuses a longer report, so new fields belong in :class:`Detail`.
     """
 
     instances: tuple[int, ...]
@@ -36,8 +36,8 @@ class UnitReport(NamedTuple):
     """Whether they could take over, if their links work."""
     impaired: bool
     """Whether they are impaired for another reason than a link."""
-    failed: int
-    """On how many of the links nothing answers, also where nothing can be asked."""
+    unused: int
+    """It keeps the position of *age*."""
     age: float
     """Seconds since all other links were last known to work."""
 

@@ -1,14 +1,12 @@
 """What the heartbeats of the other directors have said."""
 
 from collections.abc import Iterator
-from itertools import zip_longest
 from math import inf
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.links.heartbeat import Detail, Heartbeat, UnitReport
 from lvskeeper.core.vrrp.links.numbers import Numbers
 from lvskeeper.core.vrrp.links.spec import MIN_INTERVAL, MISSED
-from lvskeeper.units import Address
 
 MAX_SESSIONS: Final = 256
 """Sessions that are remembered, so that their heartbeats cannot be replayed."""
@@ -32,14 +30,8 @@ class Reported(NamedTuple):
     """What a peer has said of an instance, and when that arrived."""
 
     report: UnitReport
-    detail: Detail | None
-    """``None`` from a version that publishes no condition."""
+    detail: Detail
     received: float
-
-    @property
-    def state(self) -> object:
-        """All of it but the times."""
-        return self.report[1:-1], self.detail
 
     @property
     def passed_at(self) -> float:
@@ -67,8 +59,6 @@ class Peer:
         """By link, when its last heartbeat arrived there as UDP."""
         self.numbers: Final[dict[int, int]] = {}
         """The numbers of its instances by their second numbers."""
-        self.sources: Final[dict[int, Address]] = {}
-        """The source addresses of its adverts by the numbers of the instances."""
         self.has_news = False
         """Whether a report has changed since the reader last cleared this."""
         self._reports: dict[int, Reported] = {}
@@ -130,21 +120,14 @@ class Peer:
         if heartbeat.serial <= self._content_serial or not (heartbeat.reports or heartbeat.adverts):
             return False
         self._content_serial = heartbeat.serial
-        for report, detail in zip_longest(heartbeat.reports, heartbeat.details):
-            if report is None:
-                break
+        for report, detail in zip(heartbeat.reports, heartbeat.details, strict=False):
             reported = Reported(report, detail, now)
             for number in report.instances:
                 known = self._reports.get(number)
-                if known is None or known.state != reported.state:
+                if known is None or known.detail != detail:
                     self.has_news = True
                 self._reports[number] = reported
-            if detail is not None:
-                self.numbers.update(zip(detail.second_numbers, report.instances, strict=False))
-        for copy in heartbeat.adverts:
-            if self.sources.get(copy.instance) != copy.source:
-                self.has_news = True
-            self.sources[copy.instance] = Address(copy.source)
+            self.numbers.update(zip(detail.second_numbers, report.instances, strict=False))
         return True
 
 

@@ -164,6 +164,5 @@ class Sender:
 
 def _report(alike: _Alike, links: Mapping[str, Link], now: float) -> UnitReport:
     own, condition = [links[name] for name in alike.links if name in links], alike.detail.condition
-    silent = sum(link.any.failed for link in own)
     state = condition.master, condition.able, condition.impaired
-    return UnitReport(alike.numbers, *state, silent, now - passed_at(own, now))
+    return UnitReport(alike.numbers, *state, unused=0, age=now - passed_at(own, now))

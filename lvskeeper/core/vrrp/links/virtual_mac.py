@@ -2,7 +2,7 @@
 
 A switch may drop that address and pass the machine's own, with which heartbeats and pings leave. So
 the master also sends frames from its virtual MAC addresses, and the peers report whether they
-arrive. Older versions do not report that; then only the traffic of clients is evidence.
+arrive.
 """
 
 from collections.abc import Collection, Iterable
@@ -39,7 +39,7 @@ class VirtualMacTest:
 
         While a link *is_cut* for all frames, lost frames say nothing about their source address.
         """
-        details = [rival.reported.detail for rival in rivals if rival.reported.detail]
+        details = [rival.reported.detail for rival in rivals]
         has_master = any(rival.reported.report.master for rival in rivals)
         if any(detail.doubts for detail in details) or (self.is_running and has_master):
             self._since, self._doubted_at = min(self._since, now), now

@@ -366,14 +366,9 @@ class LinkWatch:
                 rivals.append(Rival(peer, reported))
         return rivals
 
-    def conditions(
-        self, key: InstanceKey, answers: Mapping[Address, Condition], now: float
-    ) -> Iterator[Condition]:
-        """Yield the conditions of the peers; it may need their *answers* to questions."""
-        for rival in self.rivals(key, now):
-            peer = rival.peer
-            source = peer.sources.get(self._numbers[key].first) or Address(b"%d" % peer.node)
-            yield self.evidence[key].condition_of(rival, source, answers.get(source))
+    def conditions(self, key: InstanceKey, now: float) -> Iterator[Condition]:
+        """Return the conditions of the peers."""
+        return map(self.evidence[key].condition_of, self.rivals(key, now))
 
     def postpone(self, instance: Instance, now: float) -> tuple[float, str] | None:
         """Return until when, and why, the take-over of *instance* must wait for its links."""

@@ -1,7 +1,7 @@
 """The frame of the messages that only lvskeepers exchange.
 
-They travel like adverts, so firewalls need no other rule. Their VRID is 0, so other programs and
-older versions ignore them.
+They travel like adverts, so firewalls need no other rule. Their VRID is 0, so other programs
+ignore them.
 
     byte 0      VRRP version, and the type of the message
     1           0
@@ -12,10 +12,7 @@ older versions ignore them.
     8 to 11     time of day, in seconds
     12 to 19    the sender: a random number, because routers may share a source address
     then        the content
-    last 16     HMAC-SHA256 with the instance's key or password, cut; the checksum counts as 0
-
-Older versions read only the *unsummed* frame, which lacks the bytes 4 to 7, and so has a wrong
-checksum. The types of the other frame are higher by 3.
+    last 16     HMAC-SHA256 with the instance's key or password, cut; without the bytes 4 to 7
 """
 
 import hmac
@@ -24,15 +21,15 @@ from struct import Struct
 from typing import Final, NamedTuple, final
 
 from lvskeeper.core.vrrp.wire.auth_hmac import MAC_SIZE, HmacMode, ReplayMode
-from lvskeeper.core.vrrp.wire.packet import NO_VRID, ChecksumKind, with_checksum
+from lvskeeper.core.vrrp.wire.packet import NO_VRID
 from lvskeeper.core.vrrp.wire.validate import Received, Rules, is_from_peer
-from lvskeeper.units import Address
 
-SERVICE_REPORT, QUESTION, ANSWER = 2, 3, 4
+SERVICE_REPORT, QUESTION, ANSWER = 5, 6, 7
 """The types. Type 1 is the advert."""
 SENDER_SIZE: Final = 8
 
-_SUMMED: Final = 3
+_UNSUMMED_REPORT: Final = 2
+"""The type of a service report from 1.0.0, whose frame lacks the bytes 4 to 7."""
 _HEADER: Final = Struct("!BBBBI8s")
 _GAP: Final = slice(4, 8)
 
@@ -45,7 +42,6 @@ class PeerMessage(NamedTuple):
     sender: bytes
     content: bytes
     entries: int = 0
-    unsummed: bool = True
 
 
 def vrid_of(received: Received) -> int:
@@ -54,26 +50,24 @@ def vrid_of(received: Received) -> int:
 
 
 def seal(message: PeerMessage, rules: Rules, wall: float) -> bytes:
-    """Return the IP payload of *message* for an instance with *rules*; see :func:`summed`."""
-    kind = message.kind if message.unsummed else message.kind + _SUMMED
-    first, sent = rules.version << 4 | kind, int(wall) % 2**32
+    """Return the IP payload of *message* for an instance with *rules*, without its checksum."""
+    first, sent = rules.version << 4 | message.kind, int(wall) % 2**32
     head = _HEADER.pack(first, NO_VRID, rules.vrid, message.entries, sent, message.sender)
     keys = rules.hmac
     key = keys.secret(keys.active) if keys is not None and keys.signs else rules.auth.secret
     data = head + message.content + _mac(key or b"", head + message.content)
-    return data if message.unsummed else data[: _GAP.start] + bytes(4) + data[_GAP.start :]
-
-
-def summed(data: bytes, source: Address, destination: Address, kind: ChecksumKind) -> bytes:
-    """Return the sealed message *data* with its checksum, if its frame has one."""
-    return with_checksum(data, source, destination, kind) if data[0] & 15 > ANSWER else data
+    return data[: _GAP.start] + bytes(4) + data[_GAP.start :]
 
 
 def unseal(received: Received, rules: Rules, wall: float) -> PeerMessage | None:
     """Return the message in *received*; ``None`` unless a peer of the instance has sent it."""
     data, kind = received.message.data, received.message.kind
-    if not (unsummed := kind <= ANSWER):
-        data, kind = data[: _GAP.start] + data[_GAP.stop :], kind - _SUMMED
+    if kind == _UNSUMMED_REPORT:
+        kind = SERVICE_REPORT
+    elif kind in {SERVICE_REPORT, QUESTION, ANSWER}:
+        data = data[: _GAP.start] + data[_GAP.stop :]
+    else:
+        return None
     body, mac = data[:-MAC_SIZE], data[-MAC_SIZE:]
     if len(body) < _HEADER.size:
         return None
@@ -87,7 +81,7 @@ def unseal(received: Received, rules: Rules, wall: float) -> PeerMessage | None:
         or (keys is not None and timed and abs(sent - int(wall) % 2**32) > keys.window)
     ):
         return None
-    return PeerMessage(kind, sender, body[_HEADER.size :], entries, unsummed)
+    return PeerMessage(kind, sender, body[_HEADER.size :], entries)
 
 
 def _accepted_keys(rules: Rules) -> Iterable[bytes]:

@@ -8,8 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final, final
 from zlib import crc32
 
-from msgspec import Struct, msgpack
-from msgspec.structs import replace
+from msgspec import Struct
 
 from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.wire.service_report import number_of
@@ -25,12 +24,7 @@ MAX_TEXT: Final = 240
 MAX_NAMED: Final = 3
 """Missing virtual servers that a verdict names."""
 UNASKED: Final = -1
-"""The serial of an introduction: an answer to no question, which older versions ignore."""
-STARTING: Final = "is still starting"
-IN_FAULT: Final = "is in FAULT"
-IMPAIRED: Final = "is impaired"
-HANDED_OVER: Final = "is handed over itself; run `lvskeeper handover --cancel` there"
-"""These four begin the problems in answers. Older versions have no other way to say them."""
+"""The serial of an introduction: an answer to no question."""
 
 
 @final
@@ -79,8 +73,8 @@ class Resources(Struct, frozen=True, array_like=True):
     """Whether they have taken effect here, and on no peer since."""
     unfit: bool
     """Whether the director would lose the role even without them."""
-    names: frozenset[int] | None = None
-    """Of those in its file, by :func:`numbers_of_names`; ``None`` from a version without it."""
+    names: frozenset[int] = frozenset()
+    """Of those in its file, by :func:`numbers_of_names`."""
     service_fails: bool = False
     """Whether all that have failed have a stop, so that no cloud's API seems to be down."""
 
@@ -96,11 +90,10 @@ class Answer(Struct, frozen=True, array_like=True):
     priority: int
     problem: str
     """Why it should not be master, as a clause without subject."""
-    lowered: bool
-    """Whether a tracked object has failed, and lowers the priority."""
-    services: Services | None = None
-    condition: Condition | None = None
-    """``None`` from a version that has only the fields above."""
+    unused: bool
+    """It keeps the positions of the later fields."""
+    services: Services | None
+    condition: Condition
     failures: str = ""
     """The tracked objects that lower its priority."""
     excluded: tuple[int, ...] = ()
@@ -109,33 +102,12 @@ class Answer(Struct, frozen=True, array_like=True):
     """``None`` if it has none; all members of a sync group have the same."""
     has_rival: bool = False
     """Whether it is master, but a second one whose adverts do not arrive draws the clients."""
-    failed: frozenset[int] | None = None
+    failed: frozenset[int] = frozenset()
     """The *failures*, by :func:`numbers_of_names`."""
     lacks_orders: bool = False
     """Whether it waits for the operators' orders, but not for connections."""
     healthy_priority: int = 0
-    """Its priority while no tracked object fails; 0 from a version without it."""
-
-    def condition_from(self, source: Address) -> Condition:
-        """Return its condition, also of a version that sends only its problem."""
-        return self.condition or Condition(
-            source,
-            self.priority,
-            able=not self.problem.startswith((STARTING, IN_FAULT)),
-            impaired=self.problem.startswith(IMPAIRED),
-            lowered=int(self.lowered),
-            handed_over=self.problem == HANDED_OVER,
-        )
-
-
-def read_answer(content: bytes) -> Answer:
-    """Decode an answer, with the fields that older versions send only as text."""
-    answer = msgpack.decode(content, type=Answer)
-    if answer.failed is not None:
-        return answer
-    failed = numbers_of_names(filter(None, answer.failures.split(", ")))
-    lacks_orders = answer.problem.endswith("it does not have the master's orders yet")
-    return replace(answer, failed=failed, lacks_orders=lacks_orders)
+    """Its priority while no tracked object fails."""
 
 
 def numbers_of_names(names: Iterable[str]) -> frozenset[int]:

@@ -115,7 +115,7 @@ class PeerQuestions(Component):
             return [key for key in self._present(keys) if not election.answers(key, now, since)]
 
         def query(now: float) -> None:
-            self._driver.execute(election.query(missing(now), now, old_too=True), now)
+            self._driver.execute(election.query(missing(now), now), now)
 
         if keys and await self._repeat(query, lambda now: not missing(now), seconds):
             await asyncio.sleep(MORE_ANSWERS_DELAY)

@@ -48,7 +48,7 @@ class Order(Struct, frozen=True):
     unchecked: bool
     """Whether no peer has answered the question whether it is ready."""
     lowered: int = 0
-    """The priority that the peer had lost, if the order was forced. Older versions ignore it."""
+    """The priority that the peer had lost, if the order was forced."""
     known_loss: int | None = None
     """The same for any order, so that a later failure is recognised after a restart."""
 
@@ -184,7 +184,7 @@ class HandoverOrders(Component):
         if names := found.get(("", "")):
             yield (
                 f"cannot know whether a backup is ready for {in_words(names)}: there is none, or "
-                "it is keepalived or an older lvskeeper, which do not answer this question"
+                "it is keepalived, which does not answer this question"
             )
         for (peer, problem), names in found.items():
             if problem:

@@ -189,7 +189,7 @@ class SilentLinks(Component):
             yield "nothing shows that it can serve, so copies of its adverts hold no peer back"
 
     def _no_heartbeats(self, name: str, now: float) -> str:
-        cause = "it is down, runs keepalived or an older lvskeeper, or lacks the keyword"
+        cause = "it is down, runs keepalived, or lacks the keyword"
         if self._heartbeats is not None and now - self._heartbeats.unsigned_at < REPORT_DELAY:
             cause += "; heartbeats with another token have arrived"
         return f"no heartbeat comes from {name}, so VRRP alone decides: {cause}"
@@ -212,8 +212,8 @@ def _result(watch: LinkWatch, link: Link, peer: Peer, now: float) -> tuple[str, 
     keys = (unit.members[0] for unit in watch.spec.units if link.name in unit.links)
     rivals = (rival for key in keys for rival in watch.rivals(key, now) if rival.peer is peer)
     theirs, name = next((rival.reported for rival in rivals), None), watch.spec.names[peer.node]
-    reach = theirs.detail.condition.reach if theirs and theirs.detail else None
-    fails = reach.lost_links if reach else theirs and theirs.report.failed
+    reach = theirs.detail.condition.reach if theirs else None
+    fails = reach and reach.lost_links
     both = "both directors"
     if link.failed and fails:
         return "neither gets an answer there", both

@@ -23,7 +23,7 @@ from lvskeeper.units import NO_ADDRESS, Address, is_in_network, is_link_local
 MAX_SURVEYED: Final = 8
 """Links whose neighbours one survey reads; more of them take turns."""
 FROM_VIRTUAL_MAC: Final = b"vmac"
-"""The beginning of a frame that leaves a virtual device. Older versions ignore such frames."""
+"""The beginning of a frame that leaves a virtual device."""
 
 
 @final

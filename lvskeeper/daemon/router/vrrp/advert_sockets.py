@@ -7,8 +7,7 @@ from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 
-from lvskeeper.core.vrrp.wire.packet import AH, VRRP
-from lvskeeper.core.vrrp.wire.peer_message import summed
+from lvskeeper.core.vrrp.wire.packet import AH, VRRP, with_checksum
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.network.interfaces import InterfaceGoneError, find_interface
@@ -252,7 +251,7 @@ class AdvertSockets:
         for destination in encoder.destinations:
             # An error here also stops adverts, and is reported for them.
             with contextlib.suppress(OperatorError):
-                data = summed(message, source, destination, encoder.checksum)
+                data = with_checksum(message, source, destination, encoder.checksum)
                 pair.reporter.send(data, source, destination, encoder.ttl, transparent=borrowed)
 
     def close(self) -> None:

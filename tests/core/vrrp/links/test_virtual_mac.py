@@ -21,7 +21,7 @@ def results(peer, served=lambda _: -inf):
     """
     test, found = VirtualMacTest(()), ""
     for now, state in enumerate(peer):
-        report = UnitReport((1,), state == "m", able=True, impaired=False, failed=0, age=0.0)
+        report = UnitReport((1,), state == "m", able=True, impaired=False, unused=0, age=0.0)
         detail = Detail((0,), Condition(), doubts=state in "dfc", has_mac_frames=state == "f")
         rival = Rival(Peer(2, 21, 0.0), Reported(report, detail, now))
         test.follow([rival], MASTER_DOWN, now, is_cut=state == "c")

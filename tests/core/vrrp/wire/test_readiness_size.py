@@ -33,5 +33,5 @@ def test_an_answer_with_full_lists_and_long_texts_needs_no_fragments(lengths):
         failed=numbers,
         lacks_orders=True,
     )
-    message = PeerMessage(ANSWER, bytes(SENDER_SIZE), msgpack.encode(answer), unsummed=False)
+    message = PeerMessage(ANSWER, bytes(SENDER_SIZE), msgpack.encode(answer))
     assert len(seal(message, Rules(3, 51, 1.0), 0.0)) <= MAX_PAYLOAD

@@ -7,9 +7,8 @@ from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.wire.auth import Authentication, AuthKind
 from lvskeeper.core.vrrp.wire.auth_hmac import HmacAuth, HmacKey
-from lvskeeper.core.vrrp.wire.packet import GROUP6, ChecksumKind
-from lvskeeper.core.vrrp.wire.packet import summed as has_right_checksum
-from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage, seal, summed, unseal
+from lvskeeper.core.vrrp.wire.packet import GROUP6, ChecksumKind, summed, with_checksum
+from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage, seal, unseal
 from lvskeeper.core.vrrp.wire.service_report import (
     MAX_ENTRIES,
     Entry,
@@ -63,17 +62,26 @@ def test_the_longest_one_fits_into_any_ipv6_packet() -> None:
     assert 40 + len(encode(report, PLAIN, WALL)) <= 1280
 
 
-@given(st.integers(0, 57), st.binary(max_size=20), st.integers(0, 20))
+@given(st.integers(0, 61), st.binary(max_size=20), st.integers(0, 20))
 def test_a_changed_one_is_ignored(at: int, new: bytes, cut: int) -> None:
     data = encode(REPORT, PLAIN, WALL)
     changed = data[:at] + new + data[at + cut :]
-    assert decode(received(changed), PLAIN, WALL) == (REPORT if changed == data else None)
+    is_same = changed[:4] + changed[8:] == data[:4] + data[8:]  # the checksum is not signed
+    assert decode(received(changed), PLAIN, WALL) == (REPORT if is_same else None)
+
+
+def test_the_frame_of_release_1_0_0_is_read():
+    data = bytes.fromhex(
+        "320033026b49d2006469726563746f720000000701000030d4000000fa000000080000000000ffffffff"
+        "ee77427d91ce74bd735b089ac1776d46"
+    )
+    assert decode(received(data), PASSWORD, WALL) == REPORT
 
 
 @pytest.mark.parametrize("rules", [PLAIN, PASSWORD, KEYED])
 @pytest.mark.parametrize("content", [b"odd", b"even"])
 def test_a_question_has_a_right_checksum(rules: Rules, content: bytes) -> None:
-    question, kind = PeerMessage(QUESTION, b"director", content, 0, False), ChecksumKind.STANDARD
-    packet = received(summed(seal(question, rules, WALL), SOURCE, GROUP6, kind))
-    assert has_right_checksum(packet.message, SOURCE, GROUP6, kind)
+    question, kind = PeerMessage(QUESTION, b"director", content), ChecksumKind.STANDARD
+    packet = received(with_checksum(seal(question, rules, WALL), SOURCE, GROUP6, kind))
+    assert summed(packet.message, SOURCE, GROUP6, kind)
     assert unseal(packet, rules, WALL) == question

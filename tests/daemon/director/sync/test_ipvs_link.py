@@ -113,7 +113,7 @@ async def test_with_a_mark_only_an_address_of_vrrp_can_belong_to_the_peer(site, 
     ("entry", "complete_since", "is_sent"),
     [
         pytest.param({}, -inf, False, id="its own entry"),
-        pytest.param({}, inf, True, id="it has dropped entries, or runs an older release"),
+        pytest.param({}, inf, True, id="it has dropped entries"),
         pytest.param({"is_synced": False}, -inf, True, id="the connection began here"),
         pytest.param({"left": LIFETIME}, -inf, True, id="a packet came since"),
     ],
