@@ -11,8 +11,6 @@ from functools import partial
 from math import inf
 from typing import Final, final
 
-from msgspec.structs import replace
-
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.output import add_output, print_json
 from lvskeeper.cli.waiting import (
@@ -491,9 +489,7 @@ def _drains(director: DirectorHealth, subjects: set[tuple[str, str]]) -> list[Sh
 
 def _copies(orders: Sequence[SharedOrder], director: DirectorHealth) -> list[SharedOrder] | None:
     """Return the state of *orders* on *director*; ``None`` if it lacks one of them."""
-    held = {
-        (order.subject, order.stamp): order for order in director.orders if order.override
-    }
+    held = {(order.subject, order.stamp): order for order in director.orders if order.override}
     found = [
         held.get((order.subject, order.stamp)) for order in orders if director.has(order.subject)
     ]

@@ -136,8 +136,7 @@ def https_check() -> list[Row]:
     what = "20 s with one HTTPS vrrp_check a second"
     return [
         # The limit is wide, because so few checks take only a tenth of a second.
-        # It is 1.4 times the cost of full handshakes: the last release resumes TLS sessions.
-        against_release(what, (cpu, released), 1.6),
+        against_release(what, (cpu, released), 1.4),
         Row(what, cpu, "keepalived with curl", theirs, goal=0.35),
         against_release("its memory, MB", megabytes, 1.15),
         Row("its memory, MB", megabytes[0], "lvskeeper with curl", with_curl, goal=1),

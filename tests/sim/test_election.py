@@ -6,6 +6,7 @@ from random import Random
 
 import msgspec
 import pytest
+from sim.election import flaws
 from sim.election.code import code_of
 from sim.election.findings import FINDINGS
 from sim.election.judge import MIXED, MIXED_VERSIONS, SETUPS, stories_of, verdict
@@ -13,7 +14,6 @@ from sim.election.limits import LAST_ALONE, LIMITS
 from sim.election.setups import SERVICE, Setup
 from sim.election.story import play, simulate
 from support.paths import ROOT
-from support.versions import BEFORE_INTRODUCTIONS, BEFORE_ONE_ORDER
 
 from lvskeeper.core.election.waits import CATCH_UP_TIMEOUT
 from lvskeeper.core.vrrp.machine.timers import OWNER
@@ -29,17 +29,18 @@ def unexplained(setup, story):
 
 
 @pytest.mark.parametrize("finding", FINDINGS)
-def test_the_stories_that_a_release_has_lost(finding):
-    assert set(dict(verdict(*FINDINGS[finding]))) <= {"two holders"}
-    assert not unexplained(*FINDINGS[finding])
+def test_the_hard_stories(finding):
+    setup, story, _ = FINDINGS[finding]
+    assert set(dict(verdict(setup, story))) <= {"two holders"}
+    assert not unexplained(setup, story)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("finding", FINDINGS)
-def test_the_judge_finds_the_faults_of_a_release_that_had_them(finding):
-    setup, story = FINDINGS[finding]
-    found = verdict(replace(setup, versions=(BEFORE_ONE_ORDER,) * 3), story)
-    assert [violation for violation, limit in found if limit != LAST_ALONE]
+def test_the_judge_finds_a_flaw_in_each_hard_story(finding):
+    setup, story, flaw = FINDINGS[finding]
+    with flaw():
+        assert unexplained(setup, story)
 
 
 @pytest.mark.parametrize(
@@ -143,8 +144,8 @@ def test_a_first_fault_that_only_favours_plain_vrrp_is_no_violation(setup, story
 
 @pytest.mark.long
 def test_the_judge_finds_an_outage_that_needs_both_faults():
-    setup = Setup(weight=SERVICE, versions=(BEFORE_INTRODUCTIONS,) * 3)
-    assert unexplained(setup, "program_dies@a no_adverts@a")
+    with flaws.a_failed_service_counts_only_while_reports_arrive():
+        assert unexplained(Setup(weight=SERVICE), "program_dies@a no_adverts@a")
 
 
 def test_a_mute_director_stays_out_of_a_handover_between_two_others():
@@ -172,7 +173,8 @@ def test_the_manual_names_each_limit():
 
 @pytest.mark.parametrize("finding", FINDINGS)
 def test_a_recording_replays_the_order(finding):
-    running = (it.daemon for it in play(*FINDINGS[finding]).site.machines if it.daemon)
+    setup, story, _ = FINDINGS[finding]
+    running = (it.daemon for it in play(setup, story).site.machines if it.daemon)
     segments = [segment for it in running for segment in it.core.tape.segments()]
     assert any(segment.changes for segment in segments)
     assert [found for it in segments if (found := differences(it, replay(it)))] == []
@@ -377,6 +379,13 @@ def test_a_handover_lasts_beside_a_release(versions, watch):
 
     server, failed = simulate(Setup(versions=versions, watch=watch), work)
     assert (server, failed <= 50) == ("a", True)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("versions", MIXED_VERSIONS, ids="+".join)
+def test_service_reports_move_the_address_beside_a_release(versions):
+    outcome = play(Setup(weight=SERVICE, versions=versions), "program_dies@a")
+    assert outcome.served[-1][1] == "b"
 
 
 @pytest.mark.parametrize("weight", ["-10", "-30", "-60"])

@@ -1,8 +1,7 @@
 """No shortcut of the checks fails more clients than keepalived's plain schedule."""
 
-import subprocess
-import sys
 from dataclasses import replace
+from unittest import mock
 
 import pytest
 from sim.farm.director import PLAIN, REDISPATCH, SUSPECTS, play
@@ -10,10 +9,12 @@ from sim.farm.ipvs import SCHEDULERS
 from sim.farm.judge import faults_of
 from sim.farm.servers import Fault
 from sim.farm.stories import HTTP, KINDS, Story, story_of
-from support.paths import TESTS
-from support.versions import BEFORE_ONE_ORDER, unpack
+from support.harness.patches import returning
 
-from lvskeeper.core.redispatch.budget import RESERVE
+from lvskeeper.core.redispatch import weights
+from lvskeeper.core.redispatch.budget import RESERVE, Budget
+from lvskeeper.core.redispatch.suspects import Suspects
+from lvskeeper.daemon.director.services import virtual_servers
 
 SEEDS = 4
 """`make release` plays many more."""
@@ -26,13 +27,42 @@ def test_no_story_is_worse_than_with_the_plain_schedule(kind):
     assert {seed: faults for seed, faults in found.items() if faults} == {}
 
 
+def suspects_stay_out():
+    return returning((Suspects, "review", None))
+
+
+def probes_have_no_budget():
+    return returning((Budget, "_left", RESERVE))
+
+
+def no_server_is_full():
+    return returning((virtual_servers, "is_nearly_full", False))
+
+
+def hashes_count_as_round_robin():
+    suspects_in = weights.suspects_in
+
+    def flawed(serving, unresponsive, scheduling, port):
+        return suspects_in(serving, unresponsive, scheduling._replace(scheduler="rr"), port)
+
+    return mock.patch.object(weights, "suspects_in", flawed)
+
+
 @pytest.mark.long
-def test_the_stories_find_the_faults_of_a_release_that_had_them(tmp_path):
-    unpack(BEFORE_ONE_ORDER, tmp_path, "lvskeeper")
-    judge = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m", "sim.farm.judge", "0", "7"]
-    printed = subprocess.run(judge, cwd=tmp_path, check=False, stdout=subprocess.PIPE, text=True)
-    found = {line.split()[0] for line in printed.stdout.splitlines()}
-    assert found >= set(KINDS) - {"outage", "crash_loop", "overload"}
+@pytest.mark.parametrize(
+    ("kind", "flaw"),
+    [
+        ("restarts", suspects_stay_out),
+        ("slow_path", suspects_stay_out),
+        ("long_retries", suspects_stay_out),
+        ("rate_limit", probes_have_no_budget),
+        ("thresholds", no_server_is_full),
+        ("hashes", hashes_count_as_round_robin),
+    ],
+)
+def test_the_stories_find_a_flaw(kind, flaw):
+    with flaw():
+        assert any(fault for seed in range(8) for fault in faults_of(story_of(kind, seed)))
 
 
 # With ovf, a weight is a limit of connections, so these servers with weight 1 count as full.

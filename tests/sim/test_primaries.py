@@ -17,9 +17,9 @@ from sim.election.primaries import (
     violations,
 )
 from sim.election.story import simulate
-from support.versions import LAST_RELEASE
+from support.harness.patches import returning
 
-from lvskeeper.core.vrrp.machine import instance
+from lvskeeper.core.vrrp.machine import instance, replica
 from lvskeeper.core.vrrp.machine.events import AdvertHeard
 from lvskeeper.core.vrrp.machine.lifecycle import ignore
 from lvskeeper.core.vrrp.states import State
@@ -43,10 +43,11 @@ def test_it_follows_after_each_fault_and_delay(setup):
     assert failures(stories_of(setup, DELAYS)) == {}
 
 
-@pytest.mark.long
-def test_a_release_without_the_keyword_is_too_slow():
-    released = replace(USUAL, versions=(LAST_RELEASE,) * 2)
-    assert play(Story(released, DEMOTED, 5)).moved_after > PROMISE + 1
+def test_the_stories_find_a_replica_that_waits_again_after_its_promotion():
+    story = Story(USUAL, DEMOTED, 5)
+    with returning((replica, "continue_as_backup", None)):
+        assert play(story).moved_after > PROMISE + 1
+        assert "the address moves after" in "".join(violations(story))
 
 
 def test_the_stories_find_a_replica_that_does_not_listen(monkeypatch):

@@ -8,7 +8,7 @@ import pytest
 from sim.election.setups import KEEPALIVED, Setup
 from sim.election.setups import SERVICE as TRACKED_SERVICE
 from sim.election.story import simulate
-from support.versions import BEFORE_RESOURCE_TURNS, LAST_RELEASE
+from support.versions import LAST_RELEASE
 
 from lvskeeper.core.resources.chain import FAILED_STOP_TIME, MARK_TIMEOUT, TURN_INTERVAL
 from lvskeeper.core.resources.resource import Resource
@@ -479,12 +479,8 @@ def test_a_handover_refuses_a_peer_that_lacks_a_resource(resources):
     story(test, SERVICE)
 
 
-def beside(release):
-    return [("current", release), (release, "current")]
-
-
 @pytest.mark.long
-@pytest.mark.parametrize("versions", [*beside(LAST_RELEASE), *beside(BEFORE_RESOURCE_TURNS)])
+@pytest.mark.parametrize("versions", [("current", LAST_RELEASE), (LAST_RELEASE, "current")])
 @pytest.mark.parametrize("fails", [False, True])
 def test_a_handover_to_and_from_a_release_ends_with_service(versions, fails):
     async def test(site, master, backup):
@@ -509,20 +505,6 @@ def test_if_a_service_starts_nowhere_the_first_repair_restores_it(shape, repaire
         assert serving(site) is both[repaired]
 
     story(test, SERVICE, **shape)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("versions", beside(BEFORE_RESOURCE_TURNS))
-@pytest.mark.parametrize("resources", [CLOUD, SERVICE])
-@pytest.mark.parametrize("priorities", [(150, 100), (100, 100)])
-def test_beside_an_old_release_the_role_rests_on_the_last_caller(versions, resources, priorities):
-    async def test(site, master, backup):
-        began = site.loop.time()
-        master.commands = backup.commands = {"start": FAILS, "check": FAILS}
-        await site.run(300)
-        assert [name for _, name in site.takeovers(began)] == [backup.name, master.name]
-
-    story(test, resources, versions=versions, priorities=priorities)
 
 
 def test_a_warm_up_logs_nothing_until_the_service_works():

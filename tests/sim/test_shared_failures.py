@@ -4,16 +4,12 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from sim.election.flaws import no_doubts
 from sim.election.setups import Setup
 from sim.election.shared_failures import SETUPS, TIMINGS, Story, play, stories_of, violations
 from sim.election.story import simulate
-from support.versions import BEFORE_DOUBTS
 
 USUAL = Setup(weight="impaired", check=TIMINGS[0])
-
-
-def released(story):
-    return story._replace(setup=replace(story.setup, versions=(BEFORE_DOUBTS,) * 3))
 
 
 def failures(stories):
@@ -32,8 +28,9 @@ def test_they_move_nothing_at_any_offset(setup):
 
 
 @pytest.mark.long
-def test_the_stories_find_the_faults_of_a_release_that_had_them():
-    found = failures(map(released, stories_of(USUAL, 5)))
+def test_the_stories_find_a_router_without_doubts():
+    with no_doubts():
+        found = failures(stories_of(USUAL, 5))
     kinds = {text.partition(" after")[0] for texts in found.values() for text in texts}
     assert kinds == {"the failure moves the address", "its end moves the address"}
 
@@ -42,7 +39,9 @@ def test_the_stories_find_the_faults_of_a_release_that_had_them():
 @pytest.mark.parametrize("setup", SETUPS, ids=str)
 def test_a_failure_of_only_the_master_moves_the_address_as_fast_as_without_doubts(setup):
     for story in Random(str(setup)).sample(stories_of(setup, 10), 4):
-        own, before = (play(it, shared=False).at_failure for it in (story, released(story)))
+        own = play(story, shared=False).at_failure
+        with no_doubts():
+            before = play(story, shared=False).at_failure
         assert own == pytest.approx(before, abs=0.001), story
 
 

@@ -7,6 +7,7 @@ from support.vrrp.machine_shorthand import HIGH, KEY
 from lvskeeper.core.election.effects import ProbeAddress, WaitExpired, Waits
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.router import Apply
+from lvskeeper.core.vrrp.order import Condition
 from lvskeeper.core.vrrp.states import MUTE, State
 from lvskeeper.core.vrrp.tracking.priority import HEALTHY
 from lvskeeper.core.vrrp.wire.readiness import UNASKED, Answer
@@ -132,7 +133,9 @@ def test_a_mute_master_believes_an_introduction(healthy, faults):
     lb = muted(elected())
     lb.advert(70)
     assert not lb.instance.faults
-    lb.receive(Answer(UNASKED, "lb2", 0, 70, "", False, None, Condition(), healthy_priority=healthy))
+    lb.receive(
+        Answer(UNASKED, "lb2", 0, 70, "", False, None, Condition(), healthy_priority=healthy)
+    )
     assert lb.instance.faults == faults
 
 
@@ -148,11 +151,6 @@ def test_a_master_introduces_itself_once_a_second_at_most():
     lb = elected()
     sent = [len(lb.election.introduce(KEY, lb.now + later)) for later in (0, 0.9, 1)]
     assert sent == [1, 0, 1]
-
-
-def test_an_introduction_has_a_checksum_that_other_routers_accept():
-    lb = elected()
-    (sent,) = lb.election.introduce(KEY, lb.now)
 
 
 def test_a_priority_without_weights_needs_no_introduction():

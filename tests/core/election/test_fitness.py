@@ -3,7 +3,7 @@
 import pytest
 from support.vrrp.machine_shorthand import KEY, START, backup, master, spec
 
-from lvskeeper.core.election.fitness import HANDED_OVER, FULL, Facts, Fall, Health, problem_of
+from lvskeeper.core.election.fitness import FULL, HANDED_OVER, Facts, Fall, Health, problem_of
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.machine.instance import Instance
 from lvskeeper.core.vrrp.machine.router import Router

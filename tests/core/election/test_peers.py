@@ -6,7 +6,7 @@ from support.vrrp.machine_shorthand import KEY, LOW, START
 
 from lvskeeper.core.election.peers import Doubt
 from lvskeeper.core.vrrp.states import HANDOVER, State
-from lvskeeper.core.vrrp.wire.readiness import Services
+from lvskeeper.core.vrrp.wire.readiness import Services, numbers_of_names
 
 NONE = Services.of(())
 
@@ -16,9 +16,9 @@ NONE = Services.of(())
     [("script ntp", None), ("script haproxy", "script haproxy"), ("", "a tracked object")],
 )
 def test_a_failure_here_excuses_only_the_same_failure_of_the_peer(failed, cause):
-    doubt = (
-        elected().track(WEIGHTED).serve().answer(services=NONE, lowered=20, failures=failed).doubt()
-    )
+    numbers = numbers_of_names(filter(None, [failed]))
+    lb = elected().track(WEIGHTED).serve()
+    doubt = lb.answer(services=NONE, lowered=20, failures=failed, failed=numbers).doubt()
     expected = cause and f"has a lower priority, because {cause} has failed"
     assert (doubt and doubt.problem) == expected
 
@@ -63,11 +63,11 @@ def test_missing_services_do_not_hide_another_problem():
         (resources({1}), None, True),
         (resources({1}), resources({2}), True),
         (resources({1}), resources({1, 2}), False),
-        (resources({1}), resources(), False),
+        (resources({1}), resources(), True),
         (resources(), None, False),
     ],
 )
-def test_a_peer_that_names_its_resources_needs_all_of_this_director(own, other, refused):
+def test_a_peer_needs_all_resources_of_this_director(own, other, refused):
     lb = elected().serve()
     lb.election.set_resources(KEY, own, "")
     assert bool(lb.answer(services=NONE, resources=other).doubt()) is refused

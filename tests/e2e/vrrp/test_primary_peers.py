@@ -33,7 +33,7 @@ def start_keepalived(peer):
 def start_last_release(peer):
     folder = peer.program.folder
     unpack(LAST_RELEASE, folder, "lvskeeper")
-    peer.daemon.file.write_text(for_other_peer(CHECK))
+    peer.daemon.file.write_text(CHECK)
     in_folder = f"import os, sys; os.chdir('{folder}'); os.execv(sys.executable, sys.argv[1:])"
     peer.daemon.wrapper += ["-c", in_folder, sys.executable]
     peer.daemon.start()

@@ -46,7 +46,9 @@ def test_a_master_that_is_not_joined_says_what_it_cannot_know():
 
 @pytest.mark.parametrize("kind", [ProblemKind.TWO_MASTERS, ProblemKind.ADDRESS_CLAIMED], ids=str)
 def test_rejected_adverts_are_not_called_missing(kind):
-    rejected = ProblemView.of(ProblemKind.ADVERTS_REJECTED, "wrong password", "Use one password.", "one")
+    rejected = ProblemView.of(
+        ProblemKind.ADVERTS_REJECTED, "wrong password", "Use one password.", "one"
+    )
     snapshot = made.with_router(made.cases()[kind], refusals=(rejected,))
     first = list_problems(snapshot)[0]
     assert (first.kind, first.cause, first.step) == (kind, rejected.text, rejected.hint)

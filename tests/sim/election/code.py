@@ -12,7 +12,7 @@ from unittest import mock
 import msgspec
 from sim.election.kernel import STAND_INS
 from support.paths import ROOT
-from support.versions import BEFORE_ONE_ORDER, BEFORE_RESOURCE_TURNS, unpack
+from support.versions import unpack
 
 CURRENT = "current"
 RELEASES = ROOT / ".cache/versions"
@@ -31,26 +31,16 @@ MODULES = {
     "effects": "core.vrrp.machine.effects",
     "orders": "daemon.router.handover.orders",
     "heartbeats": "daemon.router.links.heartbeats",
-}
-RECONCILER_MODULES = {
     "reconciler": "daemon.router.reconciler",
     "component": "daemon.router.base.component",
-}
-OLDER_MODULES = {
-    "driver": "daemon.router.driver",
-    "claims": "daemon.router.addresses.claim_listener",
-    "links": "daemon.router.tracking.link_table",
-    "services": "daemon.router.tracking.service_tracking",
 }
 
 
 class Code:
     def __init__(self, version):
-        own_modules = OLDER_MODULES if version == BEFORE_ONE_ORDER else RECONCILER_MODULES
         package = "lvskeeper" if version == CURRENT else _package_of(version)
-        for name, path in (MODULES | own_modules).items():
+        for name, path in MODULES.items():
             setattr(self, name, importlib.import_module(f"{package}.{path}"))
-        self._has_short_units = version in {BEFORE_ONE_ORDER, BEFORE_RESOURCE_TURNS}
         self._shell = [
             it for name, it in sys.modules.items() if f"{package}.daemon.router." in name
         ]
@@ -63,11 +53,7 @@ class Code:
 
     def adopt(self, spec):
         """Return *spec* as the router gets it from its supervisor."""
-        fields = msgspec.json.decode(msgspec.json.encode(spec))
-        if self._has_short_units and fields["watch"]:
-            watch = fields["watch"]["spec"]
-            watch["units"] = [(members, links) for members, links, *_ in watch["units"]]
-        return msgspec.json.decode(msgspec.json.encode(fields), type=self.specs.RouterSpec)
+        return msgspec.json.decode(msgspec.json.encode(spec), type=self.specs.RouterSpec)
 
     @contextlib.contextmanager
     def simulated(self):

@@ -16,8 +16,31 @@ from lvskeeper.daemon.ipc.checks import CheckVerdict
 from lvskeeper.daemon.router.base.component import Component
 
 
+class Interfaces(Component):
+    """Stands in for the interface monitor and the trackers."""
+
+    def __init__(self, shared):
+        super().__init__(shared)
+        self._daemon = daemon = DAEMON.get()
+        self.install, self.release, self.statuses = daemon.hold, daemon.release, daemon.statuses
+
+    def after_instances(self, _spec, before):
+        for key in before.held if before else ():
+            self.install(self._instances.runtimes[key])
+
+    def on_effect(self, runtime, effect):
+        if isinstance(effect, self._daemon.code.effects.StateChanged):
+            self._daemon.on_state(runtime, effect)
+        elif isinstance(effect, self._daemon.code.effects.ImpairmentsChanged):
+            self._daemon.machine.impaired_at = self._loop.time() if effect.impairments else None
+
+
+_KERNEL_ONLY = ("BfdSessions", "Notifications", "Trackers", "VipFirewallManager", "VipPorts")
+_STAND_INS = dict.fromkeys(_KERNEL_ONLY, lambda shared, *_: Component(shared))
+
+
 class Daemon:
-    """What surrounds the router of any version: the links, a script and the IPVS process."""
+    """What surrounds the router: the links, a script and the IPVS process."""
 
     def __init__(self, machine, context, version):
         DAEMON.set(self)
@@ -26,8 +49,18 @@ class Daemon:
         self._loop, self._changed = asyncio.get_running_loop(), None
         self._setup, self._down, self._has_result = machine.setup, set(), False
         self._tasks = []
-
-    def _run(self):
+        reconciler, emit = self.code.reconciler, machine.events.append
+        self._shared = shared = self.code.component.Shared(emit, self._to_supervisor, Path("/run"))
+        trackers = {}
+        if machine.setup.check:
+            shared.checks.run, trackers["Trackers"] = self._run_check, reconciler.Trackers
+        with mock.patch.dict(vars(reconciler), _STAND_INS, InterfaceMonitor=Interfaces, **trackers):
+            self._reconciler = reconciler.Reconciler(shared)
+        self._trackers = [it for it in self._reconciler.components if type(it) in trackers.values()]
+        self.driver, self._links = shared.driver, shared.links
+        self._on_link_up, self._upkeep = shared.announcer.on_link_up, self._reconciler.upkeep
+        self.fill_links()
+        self._reload()
         self.follow()
         self._tasks += self.spawn(self._every_second()), self.spawn(self._run_script())
 
@@ -127,55 +160,13 @@ class Daemon:
         if change.new.value == "MASTER" and runtime.key == self.spec.instances[0].spec.key:
             self.machine.takeovers.append(self._loop.time())
 
-
-class Interfaces(Component):
-    """Stands in for the interface monitor and the trackers."""
-
-    def __init__(self, shared):
-        super().__init__(shared)
-        self._daemon = daemon = DAEMON.get()
-        self.install, self.release, self.statuses = daemon.hold, daemon.release, daemon.statuses
-
-    def after_instances(self, _spec, before):
-        for key in before.held if before else ():
-            self.install(self._instances.runtimes[key])
-
-    def on_effect(self, runtime, effect):
-        if isinstance(effect, self._daemon.code.effects.StateChanged):
-            self._daemon.on_state(runtime, effect)
-        elif isinstance(effect, self._daemon.code.effects.ImpairmentsChanged):
-            self._daemon.machine.impaired_at = self._loop.time() if effect.impairments else None
-
-
-_KERNEL_ONLY = ("BfdSessions", "Notifications", "Trackers", "VipFirewallManager", "VipPorts")
-_STAND_INS = dict.fromkeys(_KERNEL_ONLY, lambda shared, *_: Component(shared))
-
-
-class ReconcilingDaemon(Daemon):
-    def __init__(self, machine, context, version):
-        super().__init__(machine, context, version)
-        reconciler, emit = self.code.reconciler, machine.events.append
-        self._shared = shared = self.code.component.Shared(emit, self._to_supervisor, Path("/run"))
-        trackers = {}
-        if machine.setup.check:
-            shared.checks.run, trackers["Trackers"] = self._run_check, reconciler.Trackers
-        with mock.patch.dict(vars(reconciler), _STAND_INS, InterfaceMonitor=Interfaces, **trackers):
-            self._reconciler = reconciler.Reconciler(shared)
-        self._trackers = [it for it in self._reconciler.components if type(it) in trackers.values()]
-        self.driver, self._links = shared.driver, shared.links
-        self._on_link_up, self._upkeep = shared.announcer.on_link_up, self._reconciler.upkeep
-        self.fill_links()
-        self._reload()
-        self._run()
-
     @property
     def core(self):
         return self._shared.instances.core
 
     @property
     def watch(self):
-        election = self._shared.election
-        return election._watch if hasattr(election, "_watch") else election._peers.watch
+        return self._shared.election._peers.watch
 
     def _reload(self):
         self._reconciler.apply(self.spec)

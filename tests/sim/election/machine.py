@@ -3,11 +3,9 @@
 import contextvars
 
 from sim.election.code import CURRENT
-from sim.election.daemon import ReconcilingDaemon
+from sim.election.daemon import Daemon
 from sim.election.network import LINKS, Port, address
-from sim.election.older_daemon import OlderDaemon
 from sim.election.setups import KEEPALIVED, NAMES
-from support.versions import BEFORE_ONE_ORDER
 
 from lvskeeper.kernel.network.neighbour_claims import Claim
 
@@ -41,8 +39,7 @@ class Machine:
         if self.daemon is None:
             self.on, context = True, contextvars.Context()
             version = self.setup.versions[self.number - 1]
-            kind = OlderDaemon if version == BEFORE_ONE_ORDER else ReconcilingDaemon
-            context.run(kind, self, context, CURRENT if version == KEEPALIVED else version)
+            context.run(Daemon, self, context, CURRENT if version == KEEPALIVED else version)
 
     def power_off(self):
         daemon, self.daemon = self.daemon, None

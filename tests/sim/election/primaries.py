@@ -105,7 +105,7 @@ def violations(story):
         yield "a second primary draws the address"
     if story.fault in ENDS and result.holders != ["b"]:
         yield f"the address ends at {result.holders}"
-    elif story.fault in ENDS and setup.versions[1] == CURRENT:
+    elif story.fault in ENDS and setup.versions[1] != KEEPALIVED:
         # Nothing is faster than the master-down time, if the master does not resign.
         silent = 0 if story.fault in {DEMOTED, "stop"} else 4 * setup.interval - story.delay
         if result.moved_after > max(PROMISE, silent + STEP):

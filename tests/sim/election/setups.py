@@ -17,7 +17,7 @@ KEEPALIVED = "keepalived"
 SERVICE = "service"
 """As a weight: `track_virtual_server` instead of a script."""
 ROLE = "primary_only"
-"""As a weight: that keyword in the `check`. Other versions have no weight, and `nopreempt`."""
+"""As a weight: that keyword in the `check`. keepalived has no weight, and `nopreempt`."""
 
 
 @dataclass(frozen=True)
@@ -68,7 +68,7 @@ class Setup:
         return replace(self, watch=False, waits=False, weight=weight, resources=())
 
     def text(self, number):
-        if self.weight == ROLE and self.versions[number - 1] != CURRENT:
+        if self.weight == ROLE and self.versions[number - 1] == KEEPALIVED:
             return replace(self, weight="0", lines=f"{self.lines}\nnopreempt").text(number)
         weight = "" if self.weight == ROLE else f" weight {self.weight}"
         track = f"track_script {{\napp{weight}\n}}\n"

@@ -7,7 +7,6 @@ import asyncio
 import time
 from collections import Counter
 from functools import cache, partial
-from inspect import signature
 from types import SimpleNamespace
 from typing import NamedTuple
 
@@ -127,9 +126,7 @@ async def _serve(story, spec, service, network):
     virtuals = VirtualServers(emit, DirectorNotifier(emit, print))
     health = health_loop.HealthLoop(on_health, print, emit)
     director = SimpleNamespace(emit=emit, client=service)
-    arguments = director, virtuals, health, flush, lambda _: None
-    # test_farm.py also plays a release that takes fewer
-    watcher = handshakes.Handshakes(*arguments[: len(signature(handshakes.Handshakes).parameters)])
+    watcher = handshakes.Handshakes(director, virtuals, health, flush, lambda _: None)
     await virtuals.adopt(spec, service, {})
     await health.replace(virtuals.pools)
     await virtuals.want(virtuals, service)

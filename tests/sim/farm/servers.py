@@ -112,8 +112,6 @@ class Probes:
 
     def _end(self, name, began, at, phase, number=0, **more):
         detail = "" if phase is Phase.DONE else phase.value
-        # The results of a release may lack a field.
-        more = {name: more[name] for name in more.keys() & ProbeResult.__struct_fields__}
         result = ProbeResult(phase, detail, at - began, errno=number, **more)
         self._timers[name] = self._loop.call_at(at, self._report, name, result)
 

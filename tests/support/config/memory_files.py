@@ -1,4 +1,4 @@
-"""Configuration files in memory. Simulators also use them with the code of older releases."""
+"""Configuration files in memory."""
 
 import errno
 import os

@@ -127,7 +127,9 @@ def _compare_links(found: _Difference, links: Sequence[Link], theirs: Reported, 
     # The better side must have passed its test after the failure began: it may only be slower to
     # notice a failure that both have.
     if direction > 0:
-        began = max((link.lost_since for link in links if link.up and not link.is_whole), default=inf)
+        began = max(
+            (link.lost_since for link in links if link.up and not link.is_whole), default=inf
+        )
         is_proven = theirs.passed_at > began
     else:
         is_proven = direction < 0 and passed_at(links, now) >= found.since

@@ -12,7 +12,7 @@ ignore them.
     8 to 11     time of day, in seconds
     12 to 19    the sender: a random number, because routers may share a source address
     then        the content
-    last 16     HMAC-SHA256 with the instance's key or password, cut; without the bytes 4 to 7
+    last 16     HMAC-SHA256 of all but the bytes 4 to 7, with the instance's key or password, cut
 """
 
 import hmac
@@ -64,10 +64,8 @@ def unseal(received: Received, rules: Rules, wall: float) -> PeerMessage | None:
     data, kind = received.message.data, received.message.kind
     if kind == _UNSUMMED_REPORT:
         kind = SERVICE_REPORT
-    elif kind in {SERVICE_REPORT, QUESTION, ANSWER}:
-        data = data[: _GAP.start] + data[_GAP.stop :]
     else:
-        return None
+        data = data[: _GAP.start] + data[_GAP.stop :]
     body, mac = data[:-MAC_SIZE], data[-MAC_SIZE:]
     if len(body) < _HEADER.size:
         return None
