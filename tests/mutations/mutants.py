@@ -23,7 +23,7 @@ class Mutant(NamedTuple):
         (code,) = (
             constant
             for constant in compile(self.source, self.path, "exec").co_consts
-            if isinstance(constant, CodeType)
+            if isinstance(constant, CodeType) and constant.co_name != "__annotate__"
         )
         found = import_module(".".join(self.path.with_suffix("").parts))
         for name in self.function.split("."):
