@@ -145,7 +145,7 @@ def play_endings(setup, steps, endings, examine, *, plain):
         return [await in_a_copy(site, last) for last in endings]
 
     async def in_a_copy(site, last):
-        reading, writing = os.pipe()
+        (reading, writing), task = os.pipe(), asyncio.current_task()
         if child := os.fork():
             os.close(writing)
             with os.fdopen(reading, "rb") as pipe:
@@ -155,7 +155,8 @@ def play_endings(setup, steps, endings, examine, *, plain):
             return pickle.loads(data)
         try:
             gc.disable()  # a collection would copy all pages
-            asyncio._set_running_loop(site.loop)
+            asyncio._set_running_loop(site.loop)  # a fork forgets its loop and its task
+            asyncio._enter_task(site.loop, task)
             os.write(writing, pickle.dumps(examine(last, await site.finish(last))))
             os._exit(0)
         except BaseException:  # noqa: BLE001 - the copy must never return
