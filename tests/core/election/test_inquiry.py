@@ -3,10 +3,11 @@
 from math import inf
 
 import pytest
+from msgspec import msgpack
 from support.vrrp.elector import FATAL, IMPAIRING, SECOND, Elector, elected
 from support.vrrp.machine_shorthand import HIGH, KEY, LOW, START
 
-from lvskeeper.core.election.effects import NeedServices
+from lvskeeper.core.election.effects import NeedServices, SendMessage
 from lvskeeper.core.vrrp.states import HANDOVER
 from lvskeeper.core.vrrp.wire.peer_message import QUESTION, PeerMessage
 from lvskeeper.core.vrrp.wire.readiness import Answer, Question, Services, numbers_of
@@ -30,6 +31,15 @@ def test_a_director_in_fault_does_not_ask():
 
 def test_a_master_does_not_ask_because_of_a_reason_to_wait():
     assert not elected().problem().sent(Question)
+
+
+def test_an_answer_keeps_the_positions_that_release_1_0_0_reads():
+    (sent,) = Elector().receive(Question(7)).take(SendMessage)
+    serial, _, _, priority, problem, unused, services, condition, *_ = msgpack.decode(
+        sent.message.content
+    )
+    assert (serial, priority, problem, unused, services) == (7, 100, "", False, None)
+    assert condition[1] == 100
 
 
 def test_a_peer_is_asked_once_for_its_services():
