@@ -25,7 +25,7 @@ def packaged(tmp_path_factory):
         [ROOT / "packaging/toa-deb.sh", folder], check=True, stdout=subprocess.PIPE, text=True
     ).stdout.strip()
     subprocess.run(["dpkg-deb", "-x", package, folder], check=True)
-    return [folder / "usr/bin/lvskeeper-toa"]
+    return [folder / "usr/lib/lvskeeper-toa/bin/python", "-IB", folder / "usr/bin/lvskeeper-toa"]
 
 
 @pytest.fixture(params=["lvskeeper", "lvskeeper-toa"])

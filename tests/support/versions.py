@@ -7,10 +7,6 @@ from support.paths import ROOT
 
 LAST_RELEASE: Final = "6a7ab1d3"
 """Upgrades begin with it, mixed pairs have it as the peer, and the benchmark's limits use it."""
-BEFORE_KEPT_LIBRARIES: Final = "28ba09f5"
-"""Its daemon imports from files that an upgrade replaces, and its package tests no file."""
-BEFORE_BPF_UNIT: Final = "1cb8859e"
-"""It has no unit that loads eBPF programs, and stores no orders in the state directory."""
 
 
 def unpack(commit, folder, *paths):
