@@ -17,7 +17,7 @@ VERSION: Final = sysconfig.get_python_version()
 NAME: Final = f"python{VERSION}"
 CONSTRAINTS: Final = ROOT / "packaging/constraints.txt"
 TEST_TOOLS: Final = (
-    "h11", "hypothesis", "prometheus-client", "pytest", "pytest-asyncio", "pytest-timeout", "scapy",
+    "h11", "hypothesis", "pytest", "pytest-asyncio", "pytest-timeout", "scapy",
 )  # fmt: skip
 MACHINES: Final = {"arm64": "aarch64", "armhf": "armv7l"}
 NEWEST_C_LIBRARY: Final = {"bookworm": 36, "trixie": 41, "sid": 43}
