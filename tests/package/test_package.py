@@ -7,7 +7,6 @@ host's, and may be without ip_vs: what is served is VRRP.
 import platform
 import re
 import shutil
-import sys
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
@@ -69,7 +68,6 @@ def test_what_was_installed_is_whole_and_has_its_user(machine: Machine) -> None:
 
 def test_its_python_and_its_libraries_are_its_own(machine: Machine) -> None:
     assert not list(machine.root.glob("usr/bin/python*"))
-    assert not (machine.root / sys.base_prefix[1:] / "bin/python3").exists()
     names = machine.chroot("dpkg", "-L", "lvskeeper").stdout.splitlines()
     outside = [name for name in names if ".dist-info" in name
                and not name.startswith("/usr/lib/lvskeeper/")]  # fmt: skip

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 from support.package.authorities import RHEL_STORE, assert_trusts_the_system
-from support.package.clean_debian import clone_into, give_python
+from support.package.clean_debian import PYTHON_HOME, clone_into, give_python
 from support.package.debian_box import Machine
 from support.package.debian_vm import TEST_SECONDS
 from support.package.machine_queries import CONFIG, RPM, addresses
@@ -74,7 +74,7 @@ echo 'KEEPALIVED_OPTIONS="-D"' >/etc/sysconfig/keepalived
 rpmbuild -bb --quiet -D '_rpmdir /root' -D '_rpmfilename %%{{NAME}}-%%{{VERSION}}.rpm' *.spec
 {" ".join(RPM)} -i system-9.rpm keepalived-1.rpm
 make -C lvskeeper package
-rm -r {sys.base_prefix}
+rm -r {PYTHON_HOME}
 """
 
 

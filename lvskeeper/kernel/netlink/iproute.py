@@ -16,7 +16,6 @@ def with_route[T](work: Callable[[Any], Awaitable[T]], failure: str, deadline: f
 
     Raises :class:`OperatorError` with the text *failure*, also after *deadline* seconds.
     """
-
     connect = pyroute2.AsyncIPRoute  # the import does not count against the deadline
 
     async def run() -> T:

@@ -14,6 +14,8 @@ from support.paths import ROOT
 
 MIRROR: Final = "http://deb.debian.org/debian"
 PATH: Final = "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+PYTHON: Final = Path(sys.executable).resolve()
+PYTHON_HOME: Final = PYTHON.parents[1]
 CLONE: Final = "root/lvskeeper"
 CERTIFICATES: Final = "usr/local/share/ca-certificates"
 """Of a proxy, through which the machine may get its packages."""
@@ -59,12 +61,13 @@ def enter(root: Path, *argv: str, log: IO[str] | None = None) -> int:
 
 def give_python(root: Path) -> None:
     """Put this machine's Python on the PATH of *root*, as a user who has installed it there."""
-    assert sys.base_prefix != "/usr", (
+    assert Path("/usr") != PYTHON_HOME, (
         "Debian 12 and 13 cannot run this system's Python: name one of uv or conda-forge in PYTHON"
     )
-    python = Path(sys.executable).resolve()
-    subprocess.run(["cp", "-a", "--parents", python.parents[1], root], check=True)
-    (root / "usr/local/bin" / python.name).symlink_to(python)
+    copy = root / PYTHON_HOME.relative_to("/")
+    shutil.copytree(PYTHON_HOME, copy, symlinks=True, dirs_exist_ok=True)
+    if not (link := root / "usr/local/bin" / PYTHON.name).exists():
+        link.symlink_to(PYTHON)
 
 
 def clone_into(root: Path) -> Path:
