@@ -29,7 +29,7 @@ vrrp_check web {
 vrrp_instance trust {
     interface eth0
     virtual_router_id 99
-    track_script {
+    track_check {
         web
     }
     virtual_ipaddress {
@@ -41,7 +41,9 @@ systemd-run --unit=trust-server openssl s_server -www -port 8443 -key $PWD/key.p
 systemd-run --unit=trust lvskeeper run -f $PWD/check.conf --run-dir $PWD/run --state-dir $PWD/state
 """
 AWAIT = """
-timeout 300 sh -c 'until lvskeeper status --run-dir run | grep -q "{}"; do sleep 0.2; done'
+timeout 300 sh -c 'until lvskeeper status --run-dir run | grep -q "{}"; do
+    systemctl is-active trust || exit; sleep 0.2
+done'
 """
 
 
