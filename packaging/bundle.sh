@@ -3,6 +3,7 @@
 # any Linux. `bundle.sh tree` only makes the files, in .cache/bundle/root. Needs micromamba, libbpf
 # and a .venv, but no root.
 set -euo pipefail
+umask 022
 cd "$(dirname "$0")/.."
 home=/opt/lvskeeper
 cache=$PWD/.cache/bundle

@@ -2,6 +2,7 @@
 # Puts the files of a package into a directory: stage.sh DIRECTORY [WHEEL]. The program has a Python
 # of its own in /usr/lib/lvskeeper, so it needs none of the system, and no upgrade of that breaks it.
 set -euo pipefail
+umask 022
 cd "$(dirname "$0")/.."
 stage=$(realpath -m "${1:?directory}")
 home=/usr/lib/lvskeeper

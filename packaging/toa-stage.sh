@@ -2,6 +2,7 @@
 # Puts the files of the package for real servers into a directory: toa-stage.sh DIRECTORY. Of Python
 # it brings the interpreter, and those modules of the standard library that its command imports.
 set -euo pipefail
+umask 022
 stage=$(realpath -m "${1:?directory}")
 cd "$(dirname "$0")/.."
 home=/usr/lib/lvskeeper-toa
