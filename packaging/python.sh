@@ -26,6 +26,6 @@ hint: Install your system's package python3.$least. Debian 12 and 13 and RHEL 9 
     uv python install 3.$least
     pyenv install 3.$least
     micromamba create --prefix ~/python --channel conda-forge python=3.$least
-  If python3.$least is not on the PATH then, name it: make PYTHON=~/python/bin/python3.$least ...
+  If python3.$least is not on the PATH then, name it: make PYTHON=\$HOME/python/bin/python3.$least ...
 END
 exit 4
