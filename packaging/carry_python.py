@@ -24,6 +24,7 @@ EXECUTABLE: Final = Path(sys.executable).resolve()
 STANDARD: Final = Path(sysconfig.get_path("stdlib"))
 SYSTEM: Final = ("/lib", "/usr/lib", "/etc")
 """Prefixes of the paths that belong to the system's packages."""
+NOWHERE: Final = b"/proc/"
 UNUSED: Final = (
     "__pycache__", "*-packages", "sitecustomize", "EXTERNALLY-MANAGED", "config-*", "ensurepip",
     "venv", "test", "_test*", "_ctypes_test", "xx*", "_xx*", "__phello__", "idlelib", "turtle*",
@@ -94,7 +95,7 @@ def copy(folder: Path, program: str | None) -> None:
         target.parent.mkdir(parents=True, exist_ok=True)
         content = source.read_bytes()
         is_binary = content.startswith(b"\x7fELF")
-        target.write_bytes(_without_builders_openssl(content) if is_binary else content)
+        target.write_bytes(_without_builders_folders(content) if is_binary else content)
         if is_binary:
             _relocate(target, folder / "lib")
     (folder / "bin" / NAME).chmod(0o755)
@@ -104,17 +105,18 @@ def _compiled(files: Iterable[Path]) -> list[Path]:
     return [file for file in files if file.suffix == ".so"]
 
 
-def _without_builders_openssl(binary: bytes) -> bytes:
-    """Replace the folder of OpenSSL's settings by one that cannot exist, unless it is the system's.
+def _without_builders_folders(binary: bytes) -> bytes:
+    """Replace the folders in which OpenSSL and Python look by default by ones that cannot exist.
 
-    It may be in the builder's home. On a director, a user of that name could put settings there,
+    They may be in the builder's home. On a director, a user of that name could put files there,
     which load code into the daemon.
     """
-    folder = os.path.dirname(ssl.get_default_verify_paths().openssl_capath)  # noqa: PTH120 - as it is written
-    if folder.startswith(SYSTEM):
-        return binary
-    written = os.fsencode(folder)
-    return binary.replace(written, b"/proc/".ljust(len(written), b"-"))
+    openssl = Path(ssl.get_default_verify_paths().openssl_capath).parent
+    python = (sysconfig.get_config_var("prefix"), EXECUTABLE.parents[1])
+    for folder in map(os.fsencode, (openssl, *python)):
+        if not folder.startswith((b"/usr", b"/etc")) and len(folder) > len(NOWHERE):
+            binary = binary.replace(folder, NOWHERE.ljust(len(folder), b"-"))
+    return binary
 
 
 def _relocate(binary: Path, carried: Path) -> None:

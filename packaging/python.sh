@@ -4,7 +4,8 @@
 set -euo pipefail
 least=15
 # Not a shim of pyenv, and not a virtual environment
-ask="import os, sys; assert sys.version_info >= (3, $least); print(os.path.realpath(sys._base_executable))"
+ask="import os, sys; assert sys.version_info >= (3, $least) and 't' not in sys.abiflags
+print(os.path.realpath(sys._base_executable))"
 
 candidates() {
     if [ -n "${PYTHON:-}" ]; then
@@ -21,7 +22,7 @@ done < <(candidates)
 
 found=${PYTHON:+PYTHON=$PYTHON is not that}
 cat >&2 <<END
-python: lvskeeper needs Python 3.$least or newer, and ${found:-the PATH has none}
+python: lvskeeper needs Python 3.$least or newer, not free-threaded, and ${found:-the PATH has none}
 hint: Install your system's package python3.$least. Debian 12 and 13 and RHEL 9 have none, so use one of these:
     uv python install 3.$least
     pyenv install 3.$least

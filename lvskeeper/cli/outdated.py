@@ -1,5 +1,6 @@
 """Finds out where a running daemon differs from what is on the disk, for status and doctor."""
 
+import sys
 from collections.abc import Iterator
 from typing import Final
 
@@ -16,6 +17,8 @@ def outdated(client: Client, snapshot: Snapshot) -> Iterator[tuple[str, str]]:
     """Yield each difference, with the command that resolves it."""
     if (version := snapshot.daemon.version) != __version__:
         yield f"version {version} runs, but {__version__} is installed", "lvskeeper restart"
+    elif snapshot.daemon.python_home not in {"", sys.base_prefix}:
+        yield f"version {version} runs with another Python than is installed", "lvskeeper restart"
     if changed := unloaded_files(client):
         more = len(changed) - MAX_NAMED
         names = ", ".join(changed[:MAX_NAMED])

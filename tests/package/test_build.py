@@ -154,7 +154,7 @@ def test_python_is_found_behind_a_shim_or_the_ways_to_get_it_are_named(tmp_path)
     (tmp_path / "bin/python3").symlink_to("/bin/false")
     refused = choose()
     assert refused.returncode == 4
-    assert "needs Python 3.15 or newer, and the PATH has none" in refused.stderr
+    assert "needs Python 3.15 or newer, not free-threaded, and the PATH has none" in refused.stderr
     assert "uv python install 3.15" in refused.stderr
 
     shim = tmp_path / "bin/python3.15"

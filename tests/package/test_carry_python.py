@@ -26,9 +26,12 @@ def carried(folder, *program):
 def test_a_moved_copy_loads_only_its_own_files_and_the_libraries_that_it_names(tmp_path):
     python = carried(tmp_path)
     settings, *loaded = subprocess.check_output([python, "-IB", "-c", REPORT], text=True).split()
-    assert settings.startswith(("/proc/-", "/etc/", "/usr/lib/"))
+    assert settings.startswith(("/proc/-", "/etc/", "/usr/"))
     assert all(file.startswith((f"{tmp_path}/moved/", "/usr/lib")) for file in loaded), loaded
     assert not [file for file in loaded if file.startswith("/usr/lib") and "python" in file]
+    if not (home := Path(sys.executable).resolve().parents[1]).is_relative_to("/usr"):
+        binaries = (python, *python.parents[1].glob("lib/*.so*"))
+        assert not [file for file in binaries if bytes(home) in file.read_bytes()]
     needs = subprocess.check_output([sys.executable, SCRIPT, "--needs"], text=True).split()
     named = {str(Path(file).resolve()) for file in needs}
     assert {file for file in loaded if file.startswith("/usr/") and "/libssl" in file} <= named

@@ -161,18 +161,18 @@ def test_a_refused_file_leaves_the_daemon_at_work_until_the_repair(box, version)
     assert box.run("ls /usr/lib/lvskeeper").split() == ["bin", "in-use", "python"]
 
 
-@pytest.mark.parametrize(
-    ("old", "new"), [("released", "new"), ("new", "released"), ("new", "next")]
-)
+@pytest.mark.parametrize(("old", "new"), [("released", "new"), ("new", "released"), ("new", "new")])
 @pytest.mark.parametrize("unit", ["lvskeeper", "keepalived"])
 def test_a_daemon_that_outlives_its_package_runs_scripts_with_its_own_python(box, unit, old, new):
     pid = switched(box, old) if unit == "keepalived" else installed(box, old)
     python = box.run(f"grep -om1 '/[^ ]*/lib-dynload/' /proc/{pid}/maps")
     with box.forbidding_restarts():
-        box.install(f"{new}/*" if unit == "keepalived" else f"{new}/main")
+        box.run(f"dpkg -i /root/{new}/main.deb; apt-get autoremove -y")
+    assert "lvskeeper restart" in box.run("lvskeeper status")
     box.works_with_all_its_processes(unit)
     (host,) = box.run("pgrep -f 'scripts[.]host_process'").split()
     assert box.run(f"grep -om1 '/[^ ]*/lib-dynload/' /proc/{host}/maps") == python
+    assert "(deleted)" not in box.run(f"grep lib-dynload /proc/{pid}/maps")
     assert box.pid(unit) == pid
 
 

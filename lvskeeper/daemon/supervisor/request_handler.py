@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import sys
 import time
 from pathlib import Path
 from typing import Final, assert_never, final
@@ -322,6 +323,7 @@ class RequestHandler:
             taken=now,
             time=time.time(),
             version=__version__,
+            python_home=sys.base_prefix,
             pid=os.getpid(),
             age=now - self._started,
             file=str(self._file),

@@ -36,7 +36,7 @@ _MAX_DESCRIPTORS: Final = 64
 _CREDENTIALS: Final = struct.Struct("iII")
 """``struct ucred``: process, user, group."""
 KEPT: Final = Path("/usr/lib/lvskeeper/in-use")
-"""The package's copies of the versions that run."""
+"""The package's copies of the versions that run; further builds of a version add a plus sign."""
 _CONNTRACK: Final = Path("/proc/sys/net/netfilter")
 
 
@@ -153,7 +153,7 @@ def _read(request: bytes) -> tuple[BpfObject, int, Path | None]:
 def _programs_of(version: str) -> Path | None:
     """Return the programs that the package keeps for a running daemon of *version*."""
     kept = KEPT.glob("*/lvskeeper/bpf")
-    return next((folder for folder in kept if folder.parents[1].name == version), None)
+    return next((folder for folder in kept if folder.parents[1].name.rstrip("+") == version), None)
 
 
 def _load(wanted: BpfObject, inherited: int, folder: Path | None = None) -> Descriptors:

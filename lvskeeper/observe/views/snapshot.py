@@ -83,6 +83,8 @@ class DaemonView(msgspec.Struct, frozen=True):
     """Why the last mail alert could not be sent."""
     refusals: tuple[ProblemView, ...] = ()
     """The problems that the supervisor and its helper processes have found."""
+    python_home: str = ""
+    """The folder of its Python; each build of a package has its own."""
 
 
 @final
