@@ -7,7 +7,9 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from support.paths import ROOT
 
-LISTED = dict(re.findall(r"(?m)^  (\S+) +(.*)", (ROOT / "packaging/copyright").read_text()))
+COPYRIGHT = (ROOT / "packaging/copyright").read_text()
+LISTED = dict(re.findall(r"(?m)^  (\w\S*) +(.*)", COPYRIGHT))
+OF_PYTHON = set(re.findall(r"(?m)^  \* .*: (.*)", COPYRIGHT)) - {"public domain"}
 
 
 def libraries(name, extras):
@@ -30,4 +32,7 @@ def test_the_list_has_each_library_with_the_licence_that_it_declares():
 
 def test_the_rpm_names_each_of_these_licences():
     (named,) = re.findall(r"(?m)^License: (.*)", (ROOT / "packaging/lvskeeper.spec").read_text())
-    assert set(" ".join(LISTED.values()).split()) <= set(re.findall(r"[\w.-]+", named))
+    assert "Zlib" in OF_PYTHON
+    assert set(" ".join([*LISTED.values(), *OF_PYTHON]).split()) <= set(
+        re.findall(r"[\w.-]+", named)
+    )
