@@ -705,7 +705,7 @@ def test_the_command_reports_all_and_ends_with_a_status(here: Namespace, tmp_pat
     assert topics == {
         "firewall", "programs",
         "kernel", "capabilities", "interfaces", "arp", "managers", "VIPs", "VRRP", "clock",
-        "leftovers",
+        "leftovers", "versions",
     }  # fmt: skip
     assert status == ("warning" in {line["verdict"] for line in lines})
     file.write_text(CONFIG.replace(DEVICE, "eth9"))

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -17,11 +18,14 @@ pytestmark = [
 
 
 @pytest.fixture(scope="module")
-def launcher(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("launcher")
-    pythons = (sys.executable, sys.executable, f"{sys.base_prefix}/lib")
-    subprocess.run([ROOT / "packaging/keepalived/launcher.sh", folder, *pythons], check=True)
-    return folder / "keepalived"
+def launcher():
+    """It is bound to another place, and a case sees its library only in the checkout."""
+    (ROOT / ".cache").mkdir(exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=ROOT / ".cache") as folder:
+        Path(folder).chmod(0o755)
+        pythons = (sys.executable, sys.executable, f"{folder}:{sys.base_prefix}/lib")
+        subprocess.run([ROOT / "packaging/keepalived/launcher.sh", folder, *pythons], check=True)
+        yield Path(folder, "keepalived")
 
 
 def run(program, case):

@@ -5,7 +5,6 @@ import os
 import re
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from types import SimpleNamespace
 
 import pyroute2
 import pytest
@@ -334,9 +333,17 @@ async def test_a_reload_that_ends_a_long_pause_reports_no_check_as_silent(
 async def test_a_director_that_needs_no_address_does_not_load_pyroute2(
     kernel: FakeIpvs, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    loads: list[None] = []
-    importer = SimpleNamespace(import_module=lambda _: loads.append(None) or pyroute2)
-    monkeypatch.setattr("lvskeeper.kernel.netlink.iproute.importlib", importer)
+    loads: list[str] = []
+
+    class Watched:
+        """The first use of a name would import the library."""
+
+        def __getattr__(self, name):
+            loads.append(name)
+            return getattr(pyroute2, name)
+
+    for module in ("netlink.iproute", "network.addresses"):
+        monkeypatch.setattr(f"lvskeeper.kernel.{module}.pyroute2", Watched())
     monkeypatch.setattr("lvskeeper.daemon.director.upkeep.SLOW_TURN_INTERVAL", 0.02)
     async with site(kernel, tmp_path) as here, listening(PORTS[0]):
         await here.applied(configuration(PORTS[0]))
