@@ -23,8 +23,11 @@ MACHINES: Final = {"arm64": "aarch64", "armhf": "armv7l"}
 NEWEST_C_LIBRARY: Final = {"bookworm": 36, "trixie": 41, "sid": 43}
 """The minor version of glibc, which limits the wheels."""
 WITHOUT_ARMHF_WHEEL: Final = ("msgspec", "pyyaml")
-ARMHF_PACKAGES: Final = (NAME, "libc6-dev", f"lib{NAME}-dev")
-"""conda-forge has no Python for armhf, but Debian unstable has. The headers are for msgspec."""
+ARMHF_PACKAGES: Final = (NAME, "libc6-dev", f"lib{NAME}-dev", "util-linux-extra")
+"""conda-forge has no Python for armhf, but Debian unstable has.
+
+The headers are for msgspec. The last package has pivot_root there.
+"""
 
 
 def pip(*words: str | Path) -> None:
