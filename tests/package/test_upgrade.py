@@ -167,7 +167,10 @@ def test_a_daemon_that_outlives_its_package_runs_scripts_with_its_own_python(box
     pid = switched(box, old) if unit == "keepalived" else installed(box, old)
     python = box.run(f"grep -om1 '/[^ ]*/lib-dynload/' /proc/{pid}/maps")
     with box.forbidding_restarts():
-        box.run(f"dpkg -i /root/{new}/main.deb; apt-get autoremove -y")
+        box.run(f"dpkg -i /root/{new}/main.deb")
+        if unit == "keepalived":
+            box.run(f"dpkg -i /root/{new}/drop-in.deb")
+        box.run("apt-get autoremove -y")
     assert "lvskeeper restart" in box.run("lvskeeper status")
     box.works_with_all_its_processes(unit)
     (host,) = box.run("pgrep -f 'scripts[.]host_process'").split()
