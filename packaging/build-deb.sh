@@ -46,6 +46,6 @@ chmod 755 "$stage"
 # One alone, so that dist/NAME_*.deb names it
 rm -f "$target/$name"_*.deb
 package=$target/${name}_${version}_$(field Architecture).deb
-# The usual level saves a quarter of the size, and takes minutes longer
-dpkg-deb --root-owner-group -Zxz -z1 --build "$stage" "$package" >/dev/null
+# With xz, a small director would spend far longer unpacking it. lintian refuses zstd.
+dpkg-deb --root-owner-group -Zgzip -z6 --build "$stage" "$package" >/dev/null
 echo "$package"
