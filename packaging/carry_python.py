@@ -25,19 +25,19 @@ STANDARD: Final = Path(sysconfig.get_path("stdlib"))
 SYSTEM: Final = ("/lib", "/usr/lib", "/etc")
 """Prefixes of the paths that belong to the system's packages."""
 NOWHERE: Final = b"/proc/"
+"""No user can make a file or a folder there."""
 UNUSED: Final = (
     "__pycache__", "*-packages", "sitecustomize", "EXTERNALLY-MANAGED", "config-*", "ensurepip",
     "venv", "test", "_test*", "_ctypes_test", "xx*", "_xx*", "__phello__", "idlelib", "turtle*",
     "tkinter", "_tkinter", "pydoc_data", "_pyrepl", "curses", "_curses*",
-    "dbm", "_dbm", "_gdbm", "profiling", "_remote_debugging", "_bz2", "_zstd", "_uuid",
-    "macholib",
+    "dbm", "_dbm", "_gdbm", "profiling", "_remote_debugging", "_bz2", "_zstd", "_uuid", "macholib",
     "readline",  # it is under the GPL
-)  # fmt: skip
+)  # fmt: skip  # one name a line would fill a page
 """Modules and folders of the standard library that neither lvskeeper nor its libraries need."""
 NOT_FOR_ONE_PROGRAM: Final = (
     "_hashlib", "_lzma", "asyncio", "decimal", "doctest", "email", "http", "multiprocessing",
     "pdb", "pydoc", "ssl", "statistics", "unittest", "urllib", "xml", "zlib",
-)  # fmt: skip
+)  # fmt: skip  # one name a line would fill a page
 """The standard library imports them only in self-tests, for rare uses, or if they are there."""
 IMPORTED_BY_NAME: Final = ("encodings/*", "_sysconfig*", "LICENSE*")
 
