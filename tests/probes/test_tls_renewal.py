@@ -137,6 +137,23 @@ async def test_half_a_renewal_keeps_the_pair_and_is_reported_once(
         await check.after_some_looks()
 
 
+async def test_a_renewal_that_ends_during_a_look_blames_no_file(check, good, tmp_path, monkeypatch):
+    in_place(good, tmp_path)
+    assert await check.phase(client(tmp_path)) is Phase.DONE
+    has_certificate, renewals = contexts._has_certificate, []
+
+    def after_the_renewal(path):
+        renewals.append(shutil.copy(good / "client.pem", tmp_path))
+        return has_certificate(path)
+
+    monkeypatch.setattr(contexts, "_has_certificate", after_the_renewal)
+    (tmp_path / "new").write_text("half a file")
+    (tmp_path / "new").replace(tmp_path / "client.pem")
+    await until(lambda: renewals)
+    await check.after_some_looks()
+    assert check.reports == []
+
+
 async def test_the_key_completes_a_renewal(check, good, other, tmp_path):
     in_place(other, tmp_path)
     assert await check.phase(client(tmp_path)) is not Phase.DONE

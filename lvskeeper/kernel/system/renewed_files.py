@@ -35,7 +35,20 @@ class RenewedFiles[T]:
         again: a renewal may be half done.
         """
         # Take the versions first, so that the next call notices a change during the reading.
-        versions = [_version(path) for path in self.paths]
+        versions = self._versions()
+        try:
+            return self._follow(versions)
+        except Exception:
+            newer = self._versions()
+            if newer == versions:
+                raise
+        # The error describes files that are gone, and may blame one that was never invalid.
+        return self._follow(newer)
+
+    def _versions(self) -> list[object]:
+        return [_version(path) for path in self.paths]
+
+    def _follow(self, versions: list[object]) -> T:
         if self._last is None or versions != self._last[0]:
             self._last = versions, self._read()
         return self.current
