@@ -20,7 +20,10 @@ from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.client import Nft, RunProgram
 from lvskeeper.kernel.nft.dumps import TableReader, lasting_tables
+from lvskeeper.kernel.nft.nfnetlink import INET, NFTABLES, TABLE_NAME, request
+from lvskeeper.kernel.nft.transactions import TransactionSocket
 from lvskeeper.kernel_names import numbered
+from lvskeeper.netlink import attribute
 from lvskeeper.units import format_address
 
 FAMILY: Final = "inet"
@@ -30,6 +33,7 @@ HOOK_PRIORITY: Final = -1
 AFTER_IPVS: Final = 110
 """Priority of the input chain: IPVS has its hooks at 98 and 99 (``NF_IP_PRI_NAT_SRC`` - 2, - 1)."""
 
+_DELETE_TABLE: Final = NFTABLES << 8 | 2
 _LINK_LOCAL: Final = 0xFE80
 _LINK_LOCAL_MASK: Final = 0xFFC0
 _DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"
@@ -100,13 +104,16 @@ class VipFirewall:
                 await self._apply("")
 
     async def close(self) -> None:
-        """Remove the table, if one was created."""
-        try:
-            await self.set()
-        finally:
+        """Remove the table, also that of an earlier process.
+
+        This runs no nft: on a busy machine, a stop may end before a program has started.
+        """
+        async with self._lock:
             if self._nft is not None:
                 self._nft.close()
-                self._nft = None
+            self._nft, self._text = None, ""
+            for table in own_tables():
+                _delete(table)
 
     async def _apply(self, text: str) -> None:
         if self._nft is None:
@@ -129,6 +136,21 @@ def own_tables() -> list[str]:
         pattern = re.compile(rf"{numbered(TABLE)}(_\w+)?", re.ASCII)
         return list(filter(pattern.fullmatch, lasting_tables()))
     return []
+
+
+def _delete(table: str) -> None:
+    deletion = request(_DELETE_TABLE, 0, 1, INET, attribute(TABLE_NAME, table.encode() + b"\0"))
+    try:
+        with contextlib.closing(TransactionSocket()) as kernel:
+            kernel.run([deletion])
+    except FileNotFoundError:
+        pass
+    except OSError as error:
+        raise OperatorError(
+            f"cannot delete the nftables table {table}: {error.strerror}",
+            status=ExitStatus.KERNEL,
+            hint=f"Run `nft delete table {FAMILY} {table}`.",
+        ) from error
 
 
 def _fingerprint(name: str) -> tuple[object, ...]:

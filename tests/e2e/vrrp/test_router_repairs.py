@@ -285,7 +285,7 @@ def stopped_while_dead(folder: Path) -> None:
         assert it.daemon.stop() == 0
         it.has(OWN)
         assert "vrrp.2" not in it.devices()
-        assert "lvskeeper_vrrp" not in it.tables()
+        assert "lvskeeper_vrrp" not in it.tables(), it.daemon.logged
         assert it.daemon.events("role_revived", "stop_incomplete") == []
 
 
@@ -491,18 +491,19 @@ def test_a_reload_that_waits_for_nft_delays_no_stop(
         since = it.daemon.reload()
         wait_until(lambda: asked.exists() and asked.read_text(), "nft is not asked")
         assert it.daemon.stop() == 0
-        # It resigns before the reload has ended, and before it asks nft to remove the table
+        # It resigns before the reload has ended, and needs no nft to remove the table
         assert it.daemon.events("reload_applied", since=since) == []
         (resigned,) = [
             frame.at for frame in it.wire.settled()
             if isinstance(frame.what, Received) and frame.what.message.priority == 0
         ]  # fmt: skip
         calls = [float(line) for line in asked.read_text().split()]
-        assert [at < resigned for at in calls] == [True, False]
+        assert [at < resigned for at in calls] == [True]
         assert len(it.daemon.events("vrrp_state_changed", new="INIT")) == 1
         it.has(OWN)
-        (event,) = it.daemon.events("upkeep_failed")
-        assert "nft did not remove our table" in event.fields["message"]
+        assert it.daemon.events("upkeep_failed") == []
+        hang.unlink()
+        assert "lvskeeper_vrrp" not in it.tables()
 
 
 def test_hundreds_of_vmacs_have_room_whatever_the_usual_limit_of_open_files_is(

@@ -13,14 +13,11 @@ from lvskeeper.kernel.nft.vip_firewall import VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.views.director import ProblemView
-from lvskeeper.units import format_duration
 
 POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the ruleset without a notification, and between two repairs."""
 CHANGE_DELAY: Final = 0.25
 """Seconds after a notification: a busy firewall must not occupy the loop that sends adverts."""
-REMOVAL_TIMEOUT: Final = 5.0
-"""Seconds that nft gets to remove the table at a stop."""
 
 
 @final
@@ -80,14 +77,9 @@ class VipFirewallManager(Component):
     async def finish(self) -> None:
         """Remove the table, even if an earlier router created it."""
         try:
-            async with asyncio.timeout(REMOVAL_TIMEOUT):
-                await self._firewall.sweep()
-                await self._firewall.close()
+            await self._firewall.close()
         except OperatorError as error:
             self._emit(events.UpkeepFailed(error.message, error.hint))
-        except TimeoutError:
-            problem = f"nft did not remove our table within {format_duration(REMOVAL_TIMEOUT)}"
-            self._emit(events.UpkeepFailed(problem, "Run `lvskeeper cleanup`."))
         self._watch.stop()
 
 
