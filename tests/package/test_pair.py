@@ -8,6 +8,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from itertools import cycle
 
 import pytest
 from support.manual import page, section
@@ -44,6 +45,8 @@ MONITORING = page("guides/prometheus")
 UPGRADE = page("guides/upgrade")
 IS_READY = "lvskeeper status --is-ready --limit 5m"
 assert f"`{IS_READY}`" in UPGRADE
+AS_LOGGED_IN = "systemd-run --quiet --scope --slice=user.slice"
+"""The test's shell is a service, and the daemon's CPUWeight would leave it a sixth of the time."""
 
 
 def commands(text):
@@ -216,8 +219,10 @@ def busy_connections(network):
 
     def ask(connections):
         servers = [who(connection)["server"] for connection in connections]
-        while not done.wait(VISIT_INTERVAL):
-            assert [who(connection)["server"] for connection in connections] == servers
+        for connection, server in cycle(zip(connections, servers, strict=True)):
+            if done.wait(VISIT_INTERVAL):
+                return
+            assert who(connection)["server"] == server
 
     with contextlib.ExitStack() as stack, ThreadPoolExecutor() as pool:
         asking = pool.submit(ask, [stack.enter_context(network.connect(SERVICE)) for _ in range(4)])
@@ -247,7 +252,7 @@ def test_an_upgrade_from_the_last_release_and_the_way_back_lose_no_connection(
                 install = re.search(rf"(?m)^    (apt install .*lvskeeper_{name}.deb)$", UPGRADE)[1]
                 version = subprocess.check_output(["dpkg-deb", "-f", package, "Version"], text=True)
                 for machine in sorted(machines, key=is_master):
-                    machine.run(f"cd /root; {install} -y; {IS_READY}")
+                    machine.run(f"cd /root; {AS_LOGGED_IN} {install} -y; {IS_READY}")
                     status = machine.run("lvskeeper status -o wide")
                     sys.stdout.write(f"{status}{len(results)} new connections so far\n")
                     assert f"lvskeeper {re.sub(r'[+]deb\d+', '', version.strip())}, pid " in status
