@@ -42,7 +42,7 @@ systemd-run --unit=trust lvskeeper run -f $PWD/check.conf --run-dir $PWD/run --s
 """
 AWAIT = """
 timeout 300 sh -c 'until lvskeeper status --run-dir run | grep -q "{}"; do
-    systemctl is-active trust || exit; sleep 0.2
+    systemctl is-active -q trust || {{ journalctl -u trust -o cat; exit 1; }}; sleep 0.2
 done'
 """
 
