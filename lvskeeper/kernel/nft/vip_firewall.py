@@ -106,7 +106,7 @@ class VipFirewall:
     async def close(self) -> None:
         """Remove the table, also that of an earlier process.
 
-        This runs no nft: on a busy machine, a stop may end before a program has started.
+        It uses netlink, because on a busy machine nft can take seconds to start.
         """
         async with self._lock:
             if self._nft is not None:
