@@ -15,7 +15,7 @@ put() { install -D -m "$1" "$2" "$stage$3"; }
 for file in RELEASE __init__.py errors.py cli/__init__.py cli/toa.py kernel/__init__.py \
     kernel/bpf/__init__.py kernel/bpf/libbpf.py kernel/bpf/toa_server.py \
     kernel/bpf/deferring_listeners.py kernel/system/__init__.py kernel/system/container.py \
-    bpf/toa_server.bpf.o; do
+    bpf/toa_server.bpf.o bpf/toa_listeners.bpf.o; do
     put 644 "lvskeeper/$file" "$home/lvskeeper/$file"
 done
 put 755 packaging/toa/lvskeeper-toa /usr/bin/lvskeeper-toa

@@ -1,8 +1,9 @@
 """Finds the listening sockets of a real server that can miss the client's address of TOA.
 
 With ``TCP_DEFER_ACCEPT``, the first data completes the handshake, and that may have no room for
-the option. The programs then read the SYN, which only a socket saves that began to listen after
-they were attached. With IPv6, the SYN of some clients has no room either.
+the option. The programs then read the SYN, which a socket saves only since they were attached;
+before Linux 5.15, it must also have begun to listen after that. With IPv6, the SYN of some clients
+has no room either.
 
 Only the standard library is imported, as in the whole package for real servers.
 """

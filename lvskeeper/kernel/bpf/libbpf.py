@@ -70,6 +70,8 @@ _SIGNATURES: Final[dict[str, tuple[Any, list[Any]]]] = {
     "bpf_link__destroy": (_INT, [_POINTER]),
     "bpf_map__initial_value": (_POINTER, [_POINTER, ctypes.POINTER(ctypes.c_size_t)]),
     "bpf_program__attach": (_POINTER, [_POINTER]),
+    "bpf_link__fd": (_INT, [_POINTER]),
+    "bpf_iter_create": (_INT, [_INT]),
     "ring_buffer__new": (_POINTER, [_INT, _RECEIVER, _POINTER, _POINTER]),
     "ring_buffer__epoll_fd": (_INT, [_POINTER]),
     "ring_buffer__consume": (_INT, [_POINTER]),
@@ -244,11 +246,20 @@ class Programs:
         library.bpf_link__destroy(link)  # closes it; the pin keeps the program attached
 
     def attach_tracepoint(self, name: str) -> None:
-        """Attach a program to the tracepoint of its section, until :meth:`close`."""
+        """Attach a program to its tracepoint or iterator, until :meth:`close`."""
         link = _library().bpf_program__attach(self._program(name))
         if not link:
             raise _failure(f"cannot attach the program {name}")
         self._links.append(link)
+
+    def iterate(self, name: str) -> None:
+        """Run an iterator program on each object of its section. Raises ``OSError`` too."""
+        self.attach_tracepoint(name)
+        fd: int = _library().bpf_iter_create(_library().bpf_link__fd(self._links[-1]))
+        if fd < 0:
+            raise _failure(f"cannot run the program {name}")
+        with os.fdopen(fd, "rb") as output:
+            output.read()
 
     def receive(self, name: str, receiver: Callable[[bytes], None]) -> Ring:
         """Return the ring buffer *name*, which passes each event to *receiver*."""

@@ -65,6 +65,12 @@ def enable(trusted: Sequence[Network], cgroup: Path, pins: Path = PINS) -> None:
             os.close(directory)
     finally:
         programs.close()
+    # On an older kernel, only the sockets that begin to listen from now on save their SYNs.
+    with (
+        contextlib.suppress(OperatorError, OSError),
+        contextlib.closing(Programs("toa_listeners")) as once,
+    ):
+        once.iterate("save_syns")
 
 
 def status(pins: Path = PINS) -> ServerState | None:

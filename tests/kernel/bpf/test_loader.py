@@ -141,7 +141,7 @@ def test_a_map_of_another_version_is_refused(place: Place) -> None:
 
 def test_each_object_of_the_director_is_in_the_list() -> None:
     sources = {path.name.removesuffix(".bpf.c") for path in ROOT.glob("lvskeeper/bpf/*.bpf.c")}
-    assert sources - {one.name for one in OBJECTS} == {"toa_server", "trace"}
+    assert sources - {one.name for one in OBJECTS} == {"toa_listeners", "toa_server", "trace"}
 
 
 def test_an_older_daemon_gets_the_programs_of_its_own_version(tmp_path, monkeypatch) -> None:

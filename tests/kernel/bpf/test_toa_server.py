@@ -105,7 +105,7 @@ def test_other_options_leave_the_address_and_are_counted(handshake, enabled, lip
 
 
 @pytest.mark.parametrize(("lip", "client"), [(LIP4, "203.0.113.7"), (LIP6, "2001:db8::7")])
-def test_a_deferring_listener_gets_the_client_from_the_syn_after_a_restart(
+def test_a_listener_gets_the_client_from_the_syn_even_if_it_is_older_than_the_programs(
     network, handshake, room, lip, client
 ):
     def listen():
@@ -127,9 +127,10 @@ def test_a_deferring_listener_gets_the_client_from_the_syn_after_a_restart(
 
     with contextlib.ExitStack() as stack:
         with listen() as older:
-            enable([ip_network(lip)], room.cgroup, room.pins)
+            with namespace(network.name(SERVER)):
+                enable([ip_network(lip)], room.cgroup, room.pins)
             stack.callback(disable, room.pins)
-            assert seen_by(older) == (lip, True)
+            assert seen_by(older) == (client, ":" in lip)
         with listen() as newer:
             assert seen_by(newer) == (client, ":" in lip)
 
