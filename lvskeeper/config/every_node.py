@@ -15,6 +15,7 @@ from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.diagnostics.suppressed import without
 from lvskeeper.config.load import Loaded
+from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.units import Address, format_address
 
@@ -78,7 +79,9 @@ def _shared_addresses(every: Mapping[str, Loaded]) -> Iterator[Diagnostic]:
     Addresses that VRRP moves are exempt, because only one node has them at a time.
     """
     moving = {
-        name: loaded.config.moving_addresses for name, loaded in every.items() if loaded.config
+        name: loaded.config.moving_addresses.union(following_lips(loaded.config))
+        for name, loaded in every.items()
+        if loaded.config
     }
     owners: dict[Address, tuple[str, Span]] = {}
     reported: set[tuple[str, str]] = set()

@@ -23,6 +23,7 @@ lazy from lvskeeper.daemon.compile.local_host import LocalHost
 lazy from lvskeeper.daemon.compile.service import Service
 lazy from lvskeeper.daemon.ipc.channel import Loaded
 lazy from lvskeeper.daemon.ipc.requests import NOTHING
+lazy from lvskeeper.daemon.router.addresses.following_lips import read_addresses, with_lips
 lazy from lvskeeper.daemon.specs.bfd import BfdSpec
 lazy from lvskeeper.daemon.specs.director import DirectorSpec
 lazy from lvskeeper.daemon.specs.director_message import read_director
@@ -154,6 +155,7 @@ def _needs(
     router = None
     if loaded.router != NOTHING:
         router = msgspec.json.decode(loaded.router, type=RouterSpec)
+        router = with_lips(router, read_addresses()) if router.lips else router
     bfd = None
     if loaded.bfd != NOTHING:
         bfd = msgspec.json.decode(loaded.bfd, type=BfdSpec)

@@ -35,6 +35,7 @@ lazy from lvskeeper.daemon.rehearsal.files import nodes_of
 lazy from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
 lazy from lvskeeper.daemon.rehearsal.report import worse
 lazy from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
+lazy from lvskeeper.daemon.router.addresses.following_lips import read_addresses, with_lips
 lazy from lvskeeper.daemon.router.addresses.own_addresses import why_kept
 lazy from lvskeeper.daemon.specs.bfd import BfdSpec
 lazy from lvskeeper.daemon.specs.common import Namespaces
@@ -206,12 +207,12 @@ def _of_kernel(
     changes: list[Change] = []
     remarks: list[str] = []
     if not is_idle(spec, run_dir):
+        configs = with_lips(router, read_addresses()).instances if router else ()
+        moving = {held.address for config in configs for held in config.addresses}
         with inside_ipvs_namespace(namespaces.ipvs):
             client = IpvsClient()
             client.open()
             changes = plan(spec, client, run_dir, working=working, state_dir=state_dir)
-            held = [config.addresses for config in router.instances] if router else []
-            moving = {address.address for addresses in held for address in addresses}
             remarks = notes(spec, native=client.traits.native_fullnat, moving=moving)
     beside_keepalived = "keepalived" in programs_here()
     if router is not None and not beside_keepalived:

@@ -44,7 +44,8 @@ _ROOT: Final = (
         "NAME",
         "A pool of local addresses (LIPs) for FNAT; one `ADDRESS[-LAST] [DEVICE]` per line. LAST "
         "is the last byte, decimal for IPv4 and hexadecimal for IPv6. If DEVICE is set, lvskeeper "
-        "adds the addresses to it.",
+        "adds the addresses to it. Otherwise a LIP in a connected network moves with the VIP of "
+        "its service, unless something else places it.",
         "TD",
         read=readers.name,
         min_words=2,
@@ -128,7 +129,8 @@ _GLOBAL: Final = (
     ),
     define.flag(
         "lvs_manage_sysctls",
-        "Set the sysctls that forwarding needs; `no` only reports wrong values.",
+        "Set the sysctls that forwarding needs, the size of conntrack's table, and the timeouts of "
+        "FULLNAT's connections; `no` only reports wrong values.",
         default="yes",
     ),
     define.flag("lvs_keep_on_stop", "Keep services and rules in the kernel when the daemon stops."),

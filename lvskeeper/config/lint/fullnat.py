@@ -9,6 +9,7 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.lint.context import Site, place_of
+from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.config import GlobalDefs, LocalAddress, LocalAddressGroup
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.core.ipvs.sysctl_table import SYSCTLS
@@ -45,6 +46,23 @@ def lint_fullnat(
         for diagnostic in chain(*findings):
             found.setdefault((diagnostic.code, diagnostic.span), diagnostic)
     return [*found.values(), *lint.sysctls(), *lint.local_addresses()]
+
+
+def lint_native_fullnat(sites: Sequence[Site], host: Host | None) -> Iterator[Diagnostic]:
+    """Find services that fail on *host*, if its kernel is patched for FULLNAT."""
+    for site in sites:
+        has_mark, is_udp = any(it.fwmark for it in site.members), site.server.protocol == "UDP"
+        if not ("FNAT" in site.kinds and (has_mark or is_udp) and host and host.is_patched()):
+            continue
+        at = site.span("lb_kind", "lvs_method")
+        if has_mark:
+            message = "FNAT with a fwmark works only on stock kernels"
+            hint = "Use an address: this kernel has native FULLNAT, and would forward nothing."
+            yield warning(Code.FNAT_FWMARK, at, message, hint)
+        if is_udp:
+            message = "FNAT with UDP works only on stock kernels"
+            hint = "Use NAT for UDP: this kernel has native FULLNAT, and would lose the replies."
+            yield warning(Code.FNAT_UDP, at, message, hint)
 
 
 def _syn_proxy(site: Site) -> Iterator[Diagnostic]:

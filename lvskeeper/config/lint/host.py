@@ -75,6 +75,10 @@ class Host(Protocol):
         """Return a setting below ``net.ipv4.vs``; ``None`` if the kernel does not have it."""
         ...
 
+    def is_patched(self) -> bool:
+        """Return whether FULLNAT is up to its kernel's patch, and not to nftables."""
+        ...
+
     def start_problem(
         self, argv: Sequence[str], who: ScriptDefaults, *, secure: bool
     ) -> Unstartable | None:

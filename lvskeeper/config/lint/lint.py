@@ -11,7 +11,7 @@ from lvskeeper.config.lint.clients_way import lint_clients_way
 from lvskeeper.config.lint.cluster import lint_cluster
 from lvskeeper.config.lint.context import Site, known_names, site_of
 from lvskeeper.config.lint.fast_path import fast_path_rules
-from lvskeeper.config.lint.fullnat import lint_fullnat
+from lvskeeper.config.lint.fullnat import lint_fullnat, lint_native_fullnat
 from lvskeeper.config.lint.global_defs import lint_globals
 from lvskeeper.config.lint.host import Host
 from lvskeeper.config.lint.model_rules import broken_rules
@@ -69,10 +69,11 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
     found += _same_virtual(sites, lenient=built.lenient)
     found += _same_label(sites)
     found += lint_fullnat(built, sites, pools)
+    found += lint_native_fullnat(sites, host)
     found += lint_clients_way(sites)
     found += lint_proxy_protocol(sites, host)
     found += lint_access(sites, config.address_lists, host)
-    found += lint_state_sync(built)
+    found += lint_state_sync(built, host)
     found += lint_cluster(built, host)
     found += lint_web(built, host)
     found += lint_scripts(built, host)

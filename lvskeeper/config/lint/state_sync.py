@@ -11,10 +11,12 @@ from lvskeeper.config.lint.context import known_names, place
 from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.config import (
     KEEP_ADDRESS,
+    Config,
     LocalAddressGroup,
     StateSync,
     crosses_families,
 )
+from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.core.ipvs.sync_messages import GROUP, PORT
@@ -23,14 +25,14 @@ from lvskeeper.units import Address, format_address
 _LINK: Final = ("interface", "address", "peer", "multicast")
 
 
-def lint_state_sync(built: Built) -> list[Diagnostic]:
+def lint_state_sync(built: Built, host: Host | None) -> list[Diagnostic]:
     """Return the findings; none if the block is missing or already has errors."""
     given, at = built.config.state_sync, built.origin.state_sync
     found = [*_crossing_tunnels(built)]
     if given is None or at is None or at in built.origin.invalid:
         return found
     found += (*_unused(given, at), *_instances(built, given, at), *_delay(built, given, at))
-    return [*found, *_pools(built)]
+    return [*found, *_pools(built, host)]
 
 
 def routed_link(built: Built, host: Host) -> Iterator[Diagnostic]:
@@ -122,10 +124,10 @@ def _delay(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic
         yield warning(Code.STATE_SYNC, place(at, "copy_after", word=0), message, hint)
 
 
-def _pools(built: Built) -> Iterator[Diagnostic]:
+def _pools(built: Built, host: Host | None) -> Iterator[Diagnostic]:
     """Find used pools with addresses that do not move to the peer with a VRRP instance."""
     config, origin = built.config, built.origin
-    moving = config.moving_addresses
+    moving = config.moving_addresses.union(_following(config, host))
     # With announce, several nodes are active, and each keeps its own local addresses.
     used = {server.laddr_group_name for server in config.virtual_servers if not server.announce}
     for pool, at in zip(config.local_address_groups, origin.local_address_groups, strict=True):
@@ -141,6 +143,15 @@ def _pools(built: Built) -> Iterator[Diagnostic]:
             "set no device here. Ignore this if a route to the addresses moves."
         )
         yield warning(Code.STATE_SYNC_LOSES, at.span(1), message, hint)
+
+
+def _following(config: Config, host: Host | None) -> Iterator[Address]:
+    """Yield the LIPs that follow an instance, but not those that *host* has without its VIPs."""
+    instances = {it.name: it for it in config.vrrp.instances} if config.vrrp else {}
+    for lip, name in following_lips(config).items():
+        vip = instances[name].held[0].address
+        if host is None or not host.is_itself(lip) or host.is_itself(vip):
+            yield lip
 
 
 def _staying(pool: LocalAddressGroup, moving: set[Address]) -> Address | None:

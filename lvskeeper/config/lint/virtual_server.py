@@ -42,20 +42,6 @@ def _defaulted(site: Site) -> Iterator[Diagnostic]:
             yield warning(Code.DEFAULTED, site.span(), message, f"Add `{names[0]} {value}`.")
 
 
-def _full_nat(site: Site) -> Iterator[Diagnostic]:
-    if "FNAT" not in site.kinds:
-        return
-    at = site.span("lb_kind", "lvs_method")
-    if any(member.fwmark for member in site.members):
-        message = "FNAT with a fwmark works only on stock kernels"
-        hint = "Use an address: a kernel with native FULLNAT would forward nothing."
-        yield warning(Code.FNAT_FWMARK, at, message, hint)
-    if site.server.protocol == "UDP":
-        message = "FNAT with UDP works only on stock kernels"
-        hint = "Use NAT for UDP: a kernel with native FULLNAT would lose the replies."
-        yield warning(Code.FNAT_UDP, at, message, hint)
-
-
 def _scheduling(site: Site) -> Iterator[Diagnostic]:
     server = site.server
     for algo, flags in (
@@ -273,7 +259,7 @@ def _family(site: Site, address: Address, at: Span, what: str) -> Iterator[Diagn
 
 
 RULES: Final[tuple[_Rule, ...]] = (
-    _defaulted, _full_nat, _scheduling, _persistence, _ignored_port, _quorum, _backups, _sorry,
+    _defaulted, _scheduling, _persistence, _ignored_port, _quorum, _backups, _sorry,
     _on_devices,
 )  # fmt: skip
 

@@ -30,6 +30,7 @@ from lvskeeper.config.model.config import (
     family_of,
     label_of,
 )
+from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.core.health import spec as health
@@ -142,10 +143,11 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         twice = {name for name in names if names.count(name) > 1}
         raise ValueError(f"two virtual servers are both called {', '.join(sorted(twice))}")
     moving = config.moving_addresses
+    moving_lips = moving.union(following_lips(config))
     spec = DirectorSpec(
         router_id=defs.router_id,
         virtual_servers=virtual_servers,
-        pools=tuple(_pool(group, moving) for group in config.local_address_groups),
+        pools=tuple(_pool(group, moving_lips) for group in config.local_address_groups),
         manage_sysctls=defs.lvs_manage_sysctls,
         sysctls=tuple(defs.ipvs_sysctls.items()),
         timeouts=_timeouts(defs.lvs_timeouts),

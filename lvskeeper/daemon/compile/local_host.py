@@ -35,6 +35,7 @@ lazy from lvskeeper.kernel.nft.synproxy_stats import EXTENDED, ROOT
 lazy from lvskeeper.kernel.system.accounts import run_lookup, user_ids
 lazy from lvskeeper.kernel.system.config_files import LocalFiles
 lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
+lazy from lvskeeper.kernel.system.release import NFT_FULLNAT, is_at_least
 lazy from lvskeeper.probes.pcre import compiled
 
 NET: Final = Path("/sys/class/net")
@@ -154,6 +155,10 @@ class LocalHost:
         """Return a setting below ``net.ipv4.vs``; ``None`` if the kernel does not have it."""
         with _inside(self._ipvs):
             return read_number(f"net/ipv4/vs/{name}")
+
+    def is_patched(self) -> bool:
+        """Return whether FULLNAT is up to its kernel's patch, even if IPVS is not loaded yet."""
+        return not is_at_least(NFT_FULLNAT) or self.ipvs_sysctl("fullnat_lport_min") is not None
 
     def start_problem(
         self, argv: Sequence[str], who: ScriptDefaults, *, secure: bool

@@ -13,6 +13,7 @@ from lvskeeper.config.model import vrrp as vrrp_model
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.model.database_roles import primary_only_instances
+from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_entries import AddressEntry
 from lvskeeper.config.model.vrrp_resolve import (
@@ -57,6 +58,7 @@ from lvskeeper.daemon.compile.vrrp_entries import Priorities, held_address, rout
 from lvskeeper.daemon.specs import router as router_specs
 from lvskeeper.daemon.specs.common import ProcessClass
 from lvskeeper.daemon.specs.router import ResourceConfig
+from lvskeeper.units import Address
 
 DIRECTOR_TIMEOUT: Final = 20.0
 """Seconds that the router waits for a heartbeat of the IPVS process."""
@@ -93,6 +95,7 @@ def compile_router(
         static_routes=tuple(route(entry) for entry in vrrp.static_routes),
         static_policies=tuple(rule(entry, priorities) for entry in vrrp.static_rules),
         instances=tuple(compiler.instance(instance) for instance in vrrp.instances),
+        lips=_lips(config),
         groups=tuple(compiler.group(group) for group in vrrp.groups),
         scripts=tuple(tracking.scripts(vrrp, defaults)),
         checks=tuple(check for name, check in checks.items() if name in tracked_checks),
@@ -134,6 +137,13 @@ def compile_router(
         resources=used,
         stop_time=stop_time(used),
     )
+
+
+def _lips(config: Config) -> tuple[tuple[str, tuple[Address, ...]], ...]:
+    by_instance: dict[str, list[Address]] = {}
+    for lip, name in following_lips(config).items():
+        by_instance.setdefault(name, []).append(lip)
+    return tuple((name, tuple(lips)) for name, lips in by_instance.items())
 
 
 def stop_time(used: Iterable[ResourceConfig]) -> float:

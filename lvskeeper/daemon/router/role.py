@@ -29,6 +29,7 @@ from lvskeeper.daemon.ipc.channel import (
 )
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import GetNode, GetRecording, Request, RequestError, Response
+from lvskeeper.daemon.router.addresses.following_lips import FollowingLips
 from lvskeeper.daemon.router.base.component import Shared
 from lvskeeper.daemon.router.reconciler import Reconciler
 from lvskeeper.daemon.router.snapshot import RouterSnapshots
@@ -38,6 +39,7 @@ from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import in_step
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.logs.render import Emit
 
 UPKEEP_INTERVAL: Final = 1.0
@@ -69,7 +71,9 @@ class RouterRole:
         self._instances: Final = shared.instances
         self._reconciler: Final = Reconciler(shared, bfd)
         self._snapshots: Final = RouterSnapshots(shared, self._reconciler.components)
+        self._lips: Final = FollowingLips(shared.links)
         self._tasks: Final = asyncio.TaskGroup()
+        self._applying: asyncio.Task[None] | None = None
         self._rounds = 0
         """Number of completed upkeep rounds, for the watchdog."""
 
@@ -96,14 +100,14 @@ class RouterRole:
 
     async def _receive(self) -> bool:
         """Handle the supervisor's messages; return whether it sent a stop."""
-        applying = None
         try:
             while (message := await self._channel.receive(_MESSAGE_DECODER)) is not None:
                 match message:
                     case Apply():
                         # Use a task: applying may wait for nft, which must not delay a stop or
                         # heartbeats.
-                        applying = self._tasks.create_task(self._apply_in_turn(message, applying))
+                        turn = self._apply_in_turn(message, self._applying)
+                        self._applying = self._tasks.create_task(turn)
                     case Stop():
                         return True
                     case Report():
@@ -115,6 +119,7 @@ class RouterRole:
                         self._reconciler.on_director(message)
             return False
         finally:
+            applying, self._applying = self._applying, None
             if applying is not None and not applying.done():
                 applying.cancel()
                 await asyncio.wait({applying})
@@ -130,14 +135,24 @@ class RouterRole:
         gc.disable()
         spec = _SPEC_DECODER.decode(message.spec)
         try:
-            await self._reconciler.prepare(spec)
-            self._reconciler.apply(spec)
+            await self._adopt(spec)
         except OperatorError as error:
             return Failed(message.generation, error.message, error.hint, error.status, intact=False)
         finally:
             gc.freeze()
             gc.enable()
         return Applied(message.generation, instances=len(spec.instances))
+
+    async def _adopt(self, given: RouterSpec) -> None:
+        spec = self._lips.complete(given)
+        await self._reconciler.prepare(spec)
+        self._reconciler.apply(spec)
+
+    async def _add_lips(self) -> None:
+        try:
+            await self._adopt(self._lips.given)
+        except OperatorError as error:
+            self._log.emit(UpkeepFailed(error.message, error.hint))
 
     def _on_request(self, request: Request) -> None:
         if (answer := self._reconciler.answer(request)) is not None:
@@ -171,6 +186,8 @@ class RouterRole:
             self._channel.offer(beat)  # a supervisor that does not read must not stop the repairs
             await asyncio.sleep(in_step(UPKEEP_INTERVAL, time.monotonic(), UPKEEP_INTERVAL))
             self._reconciler.upkeep()
+            if self._applying is not None and self._applying.done() and self._lips.has_news():
+                self._applying = self._tasks.create_task(self._add_lips())
             self._rounds += 1
 
     def _send_soon(self, message: msgspec.Struct) -> None:

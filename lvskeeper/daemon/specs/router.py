@@ -228,6 +228,8 @@ class RouterSpec(Struct, frozen=True):
 
     router_id: str = ""
     instances: tuple[InstanceConfig, ...] = ()
+    lips: tuple[tuple[str, tuple[Address, ...]], ...] = ()
+    """By instance: the LIPs that the file does not place, and that the router may add to it."""
     groups: tuple[GroupConfig, ...] = ()
     scripts: tuple[TrackedScript, ...] = ()
     checks: tuple[TrackedCheck, ...] = ()

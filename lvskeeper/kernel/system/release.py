@@ -2,6 +2,10 @@
 
 import os
 import re
+from typing import Final
+
+NFT_FULLNAT: Final = "5.2"
+"""The first Linux on which nftables can provide FULLNAT."""
 
 
 def is_at_least(version: str, release: str = os.uname().release) -> bool:

@@ -7,6 +7,7 @@ from typing import Final
 
 from lvskeeper.core.ipvs.cpu_placement import uncovered
 from lvskeeper.core.ipvs.dialect import Dialect
+from lvskeeper.core.ipvs.types import Protocol, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -33,10 +34,16 @@ def _cookies(given: Callable[[SynProxySpec], bool]) -> _Given:
     return lambda virtual: virtual.syn_proxy is not None and given(virtual.syn_proxy)
 
 
+def _fullnat_with(given: Callable[[ServiceKey], object]) -> _Given:
+    return lambda virtual: any(map(given, virtual.keys)) and uses_fullnat(virtual)
+
+
 _OPTIONS: Final[tuple[tuple[str, str, _Given], ...]] = (
     ("laddr_ports", "fullnat_lport_min, fullnat_lport_max", lambda item: item.ports is not None),
     ("syn_proxy above", "none: it always sends cookies", _cookies(lambda spec: spec.above > 0)),
     ("redispatch", "none: it needs nftables", lambda item: item.redispatch),
+    ("FNAT with a fwmark", "none: use an address", _fullnat_with(lambda key: key.fwmark)),
+    ("FNAT with UDP", "none: use NAT", _fullnat_with(lambda key: key.protocol is Protocol.UDP)),
     ("syn_proxy_mss", "synproxy_init_mss", _cookies(lambda spec: spec.mss is not None)),
     ("syn_proxy_wscale", "synproxy_wscale", _cookies(lambda spec: spec.wscale is not None)),
     ("syn_proxy_timestamp", "synproxy_timestamp", _cookies(lambda spec: not spec.timestamp)),

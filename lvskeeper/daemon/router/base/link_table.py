@@ -166,6 +166,14 @@ class LinkTable:
         """Return the addresses of *device*."""
         return self._addresses.get(self._by_name.get(device, 0), {}).values()
 
+    def assigned(self) -> list[tuple[Address, int, str]]:
+        """Return all addresses, each with its prefix length and its device."""
+        return [
+            (address, prefix, self.name(index))
+            for index, names in self._addresses.items()
+            for address, prefix in names
+        ]
+
     def present(self, device: str) -> tuple[tuple[Address, int], ...]:
         """Return the addresses of *device* with their prefix lengths."""
         return tuple(self._addresses.get(self._by_name.get(device, 0), ()))

@@ -1,0 +1,101 @@
+"""Gives instances the LIPs that nothing else places, if they are in a connected network."""
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from lvskeeper.core.vrrp.virtual_resources import HeldAddress
+from lvskeeper.daemon.router.addresses.own_addresses import devices_of
+from lvskeeper.daemon.router.base.link_table import LinkTable
+from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
+from lvskeeper.kernel.netlink.rtnetlink import RouteClient
+from lvskeeper.units import Address
+
+type Assigned = tuple[Address, int, str]
+"""An address with its prefix length and its device."""
+
+
+def with_lips(
+    spec: RouterSpec, present: Collection[Assigned], known: Mapping[Address, str] = frozendict()
+) -> RouterSpec:
+    """Return *spec* with its LIPs among the addresses of their instances.
+
+    The machine has the addresses *present*. A LIP among them stays where it is, unless the router
+    has it among the *known* ones. These keep their device while their network is gone.
+    """
+    configured = (*spec.static_addresses, *(held for it in spec.instances for held in it.addresses))
+    skipped = {"lo", *devices_of(spec)}
+    networks = [
+        *(assigned for assigned in present if assigned[2] not in skipped),
+        *(held.name for held in configured if held.device != "lo"),
+    ]
+    networks = [network for network in networks if network[1] < 8 * len(network[0])]
+    foreign = {address for address, _, _ in present} - known.keys()
+    lips = dict(spec.lips)
+
+    def placed(config: InstanceConfig) -> Iterator[HeldAddress]:
+        for lip in lips.get(config.spec.name, ()):
+            if lip not in foreign and (device := _device_of(lip, networks) or known.get(lip)):
+                yield _held(lip, device, config)
+
+    instances = (replace(it, addresses=(*it.addresses, *placed(it))) for it in spec.instances)
+    return replace(spec, instances=tuple(instances))
+
+
+def _device_of(lip: Address, networks: Iterable[Assigned]) -> str:
+    """Return the device of the smallest network that has *lip*; empty if there is none."""
+    matching = (
+        (-prefix, device)
+        for address, prefix, device in networks
+        if len(address) == len(lip)
+        and not (int.from_bytes(address) ^ int.from_bytes(lip)) >> (8 * len(lip) - prefix)
+    )
+    return min(matching, default=(0, ""))[1]
+
+
+def _held(lip: Address, device: str, config: InstanceConfig) -> HeldAddress:
+    """Return what ``LIP dev DEVICE`` in ``virtual_ipaddress_excluded`` would stand for."""
+    vmacs = {lower: vmac.name for lower, vmac in config.address_vmacs}
+    if config.vmac is not None:
+        vmacs[config.spec.key.interface] = config.vmac.name
+    preferred = 0 if len(lip) == 16 else None
+    return HeldAddress(lip, 8 * len(lip), vmacs.get(device, device), preferred=preferred)
+
+
+def read_addresses() -> list[Assigned]:
+    """Return the addresses of this machine. Raises :class:`OperatorError`."""
+    with RouteClient() as client:
+        names = {link.index: link.name for link in client.links()}
+        return [(it.address, it.prefix, names.get(it.index, "")) for it in client.addresses()]
+
+
+@final
+class FollowingLips:
+    """Completes each configuration, and again when DHCP brings a network after the start."""
+
+    def __init__(self, links: LinkTable) -> None:
+        self._links: Final = links
+        self.given = RouterSpec()
+        """The last configuration, as the supervisor has sent it."""
+        self._complete = self.given
+        self._known: dict[Address, str] = {}
+        self._present: list[Assigned] = []
+
+    def complete(self, spec: RouterSpec) -> RouterSpec:
+        """Return *spec* with its LIPs; the router must apply it. Raises :class:`OperatorError`."""
+        complete = with_lips(spec, read_addresses(), self._known) if spec.lips else spec
+        self.given, self._complete = spec, complete
+        self._known = {
+            held.address: held.device for config in complete.instances for held in config.addresses
+        }
+        return complete
+
+    def has_news(self) -> bool:
+        """Return whether a LIP without a device could now have one."""
+        if all(lip in self._known for _, lips in self.given.lips for lip in lips):
+            return False
+        before, self._present = self._present, self._links.assigned()
+        if self._present == before:
+            return False
+        return with_lips(self.given, self._present, self._known) != self._complete
