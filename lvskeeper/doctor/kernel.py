@@ -14,19 +14,21 @@ from pathlib import Path
 from typing import Final
 
 from lvskeeper.core.ipvs.dialect import Traits
+from lvskeeper.daemon.director.base.conntrack_size import limit_after_start
 from lvskeeper.daemon.director.base.sysctls import DIFFERS_FROM_FILE, wanted_sysctls
 from lvskeeper.doctor import linux_versions
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.conntrack.table_size import LIMIT, smallest_for
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.system.capabilities import effective
 from lvskeeper.kernel.system.container import is_unprivileged
 from lvskeeper.kernel.system.programs import find_program
-from lvskeeper.kernel.system.sysctls import ROOT, State, conntrack_table, ensure, read_number
+from lvskeeper.kernel.system.sysctls import ROOT, State, ensure, read_number
 from lvskeeper.kernel.system.sysctls import Finding as Sysctl
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.sysctl_command import sysctl_command
+from lvskeeper.sysctl_command import dotted, sysctl_command
 
 CLOCK: Final = Path("/sys/devices/system/clocksource/clocksource0")
 SLOW_CLOCKS: Final = frozenset({"hpet", "acpi_pm", "jiffies", "pit"})
@@ -38,7 +40,7 @@ STOP_SAMPLE: Final = "systemctl disable --now conntrackd"
 
 NEARLY_FULL: Final = 0.8
 TIME_WAIT_TIMEOUT: Final = 120
-"""Seconds that conntrack keeps a closed TCP connection."""
+"""Seconds that conntrack keeps a closed TCP connection, at most."""
 PROGRAM_TIMEOUT: Final = 10.0
 """Seconds. Time limit of a helper program."""
 
@@ -200,12 +202,11 @@ def sysctls(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     """Yield the sysctls that do not have the value that the configuration needs."""
     if needs.director is None:
         return
-    wanted = wanted_sysctls(needs.director, needs.traits, needs.connections)
+    wanted = wanted_sysctls(needs.director, needs.traits)
     kept = wanted.configured
     if needs.manages_sysctls:
         kept += wanted.needed + wanted.advised
-    # :func:`conntrack` judges the table, together with its use.
-    taken = {item.name for item in (*wanted.needed, conntrack_table(needs.connections))}
+    taken = {item.name for item in wanted.needed}
     optional = (item for item in wanted.recommended if item.name not in taken)
     listed = (*wanted.needed, *wanted.advised, *wanted.configured, *optional)
     # Several features may need the same setting.
@@ -272,29 +273,32 @@ def conntrack(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
     """Yield whether the connection-tracking table is large enough."""
     if (needs.given or needs.native) and not needs.fullnat:
         return
-    table = conntrack_table(needs.connections)
-    limit = read_number(table.name, root)
+    limit = read_number(LIMIT, root)
     count = read_number("net/netfilter/nf_conntrack_count", root)
     if limit is None or count is None:
         if needs.fullnat:
             yield warning("conntrack", "nf_conntrack is not loaded", "modprobe nf_conntrack")
         return
-    text = f"{count} of {limit} connections"
+    text, name = f"{count} of {limit} connections", dotted(LIMIT)
+    later = limit_after_start(needs.director, needs.connections, root) if needs.director else limit
     if limit and count >= limit * NEARLY_FULL:
         report = problem if count >= limit else warning
-        found = report("conntrack", text, sysctl_command({table.dotted: limit * 2}))
+        found = report("conntrack", text, sysctl_command({name: limit * 2}))
         yield found.about(ProblemKind.CONNTRACK_FULL, "")
     elif not 0 < limit < needs.connections:
         yield ok("conntrack", text)
-    elif not table.met_by(str(limit)) or 2 * count >= limit:
-        yield warning(
-            "conntrack", f"{text}; the local-address pools may need {needs.connections}",
-            sysctl_command({table.dotted: needs.connections}),
+    elif later != limit:
+        yield ok("conntrack", f"{text}; a start or a reload raises the limit to {later}")
+    elif limit < smallest_for(needs.connections) or 2 * count >= limit:
+        found = warning(
+            "conntrack", f"{text}; the services may need {needs.connections}",
+            sysctl_command({name: needs.connections}),
         )  # fmt: skip
+        yield found.about(ProblemKind.CONNTRACK_SMALL, "")
     else:
         # Two local addresses and three real servers already have more ports than a default table.
         rate = f"enough for {limit // TIME_WAIT_TIMEOUT} short ones a second"
-        yield ok("conntrack", f"{text}, {rate}; the pools have ports for {needs.connections}")
+        yield ok("conntrack", f"{text}, {rate}; the services may need {needs.connections}")
 
 
 def helpers(needs: Needs) -> Iterator[Finding]:

@@ -11,7 +11,7 @@ from lvskeeper.core.bfd.packet import MULTIHOP_PORT, SINGLE_HOP_PORT
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.compile.service import Service
-from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
+from lvskeeper.daemon.director.base.conntrack_size import wanted_entries
 from lvskeeper.daemon.director.base.desired_ruleset import needs_conntrack
 from lvskeeper.daemon.director.base.sysctls import servers_behind
 from lvskeeper.daemon.director.leftovers import find_leftovers

@@ -54,6 +54,10 @@ _TRY_AGAIN: Final = (
 )
 _NO_REACTION: Final = "The kernel keeps forwarding, but this process reacts to no failure."
 _OTHERS: Final = "New clients go to the other real servers, if any are up."
+DROPPED: Final = Cost.OUTAGE, "The kernel drops new connections."
+"""Cost and effect of a lack of ports or of conntrack entries, once drops were observed."""
+BYPASSED: Final = Cost.RISK, "New clients go to the other real servers."
+"""Cost and effect of a real server's fault while the server is a suspect."""
 _MAY_FAIL: Final = "Clients that need this may fail."
 _TWO_PLACES: Final = "Clients reach either machine, and lose their connections when that changes."
 
@@ -419,6 +423,14 @@ class ProblemKind(_Facts, Enum):
         "New connections fail when it is full.",
         "Raise net.netfilter.nf_conntrack_max.",
         alert="ConntrackFull",
+    )
+    CONNTRACK_SMALL = _Facts(
+        Cost.RISK,
+        "The connection-tracking table is far too small for the services, and lvskeeper may not "
+        "raise it.",
+        "New connections fail when it is full.",
+        "Raise net.netfilter.nf_conntrack_max.",
+        stops_ready=False,
     )
     TABLE_FULL = _Facts(
         Cost.RISK,

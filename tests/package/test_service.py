@@ -43,6 +43,9 @@ pytestmark = [
 
 ROLLBACK_SECONDS: Final = 60
 
+WRITTEN = "/etc/sysctl.d/conntrack.conf"
+SIZES = "nf_conntrack_max", "nf_conntrack_buckets"
+
 
 @pytest.fixture
 def director(booted: Disk) -> Iterator[InstalledDirector]:
@@ -109,15 +112,22 @@ def test_the_commands_of_doctor_repair_the_kernel_and_the_loader(director) -> No
     director.vm.write({FILE: configuration(**KEYWORDS)})
     director.vm.copy(Path("/sbin/sysctl"), "/usr/sbin")  # the disk lacks recommended packages
     director.vm.run("chmod +x /usr/sbin/sysctl")
-    director.vm.run("modprobe nf_conntrack; echo 2000 >/proc/sys/net/netfilter/nf_conntrack_max")
+    director.vm.write({WRITTEN: "net.netfilter.nf_conntrack_max = 2000\n"})
+    director.vm.run(f"modprobe nf_conntrack; sysctl -p {WRITTEN}")
     director.vm.run("systemctl mask --now lvskeeper-bpf.socket")
     commands = [text.split("`")[1] if "`" in text else text for text in advice()]
     assert {command.split()[0] for command in commands} == {"sysctl", "systemctl"}, commands
     for command in commands:
         director.vm.run(command)
     assert advice() == []
+    director.vm.run(f"rm {WRITTEN}; cd /proc/sys/net/netfilter; echo 1024 | tee {' '.join(SIZES)}")
+    assert advice() == [], "the daemon will raise it"
     director.vm.run(START)
     all_are_on(director)
+    limit, buckets = map(
+        int, director.vm.run(f"cd /proc/sys/net/netfilter; cat {' '.join(SIZES)}").split()
+    )
+    assert min(limit, 4 * buckets) >= 64512
 
 
 def test_reload_switches_keywords_on_and_off(director: InstalledDirector) -> None:

@@ -20,13 +20,15 @@ lazy from lvskeeper.config.lint.syn_rate import syn_rate_advice
 lazy from lvskeeper.config.lint.virtual_server import persistence_advice
 lazy from lvskeeper.config.load import Loaded, load
 lazy from lvskeeper.config.model.config import Config
+lazy from lvskeeper.config.model.following_lips import split_advice
 lazy from lvskeeper.daemon.compile.director import compile_director
 lazy from lvskeeper.daemon.compile.local_host import compile_regex
+lazy from lvskeeper.daemon.director.base.conntrack_size import limit_after_start, wanted_entries
 lazy from lvskeeper.daemon.director.base.lip_demand import rooms_of
 lazy from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
 lazy from lvskeeper.errors import ExitStatus, OperatorError
 lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
-lazy from lvskeeper.kernel.system.sysctls import CONNTRACK_MINIMUM, read_number
+lazy from lvskeeper.kernel.system.sysctls import CONNTRACK_MINIMUM
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -174,11 +176,12 @@ def _counts(config: Config) -> dict[str, int]:
 def _notes(loaded: Loaded, config: Config) -> list[str]:
     """Return the capacity of the pools in use, and advice that is no warning."""
     advice = shared_port(config), interval_advice(config.served), redispatch_advice(config)
-    notes = [*filter(None, (*advice, persistence_advice(config.served)))]
+    notes = [*filter(None, (*advice, persistence_advice(config.served), split_advice(config)))]
     if config.vrrp and config.vrrp.instances and not (loaded.nodes or loaded.ids):
         notes += peer_notes(config)
     if any(server.syn_proxy for server in config.served):
-        size = read_number("net/netfilter/nf_conntrack_max") or CONNTRACK_MINIMUM
+        spec = compile_director(config)
+        size = limit_after_start(spec, wanted_entries(spec)) or CONNTRACK_MINIMUM
         notes += filter(None, [syn_rate_advice(config, size)])
     if not config.local_address_groups:
         return notes

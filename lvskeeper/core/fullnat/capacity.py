@@ -26,13 +26,12 @@ CLEAR_SHARE: Final = 0.7
 """Share in use below which it has room again."""
 
 LOST_SHARE: Final = 0.5
-"""Conntrack has lost connections if it tracks less than this share of the TCP ones in IPVS.
+"""Conntrack has lost connections if it tracks less than this share of the open ones in IPVS.
 
-Both keep a TCP connection for about as long in each state. UDP is left out, because IPVS keeps it
-far longer.
+Closed connections and UDP are left out, because IPVS keeps them for longer.
 """
 MIN_LOST: Final = 8
-"""With fewer TCP connections than this, no loss is reported."""
+"""With fewer open connections than this, no loss is reported."""
 
 QUIET_POLLS: Final = 6
 """Polls without a failure after which an exhaustion is over."""
@@ -47,6 +46,8 @@ ENTRY_SIZE: Final = 400
 """Bytes. Size of a conntrack entry with translation, and of its share of the hash table."""
 MEMORY_PART: Final = 8
 """Conntrack may use the machine's memory divided by this number."""
+UNBOUNDED_ENTRIES: Final = 1 << 20
+"""Conntrack entries for the services whose connections no pool limits."""
 
 
 @final
@@ -71,8 +72,11 @@ class Load(Struct, frozen=True):
     lips: int
     """LIPs of the pool, in the family of the real server."""
     connections: int
+    """Those that hold a port."""
     leaning: float = 0.0
-    """The fullest LIP's share of the pool's connections; 0 if the kernel does not count by LIP."""
+    """The fullest LIP's share of the connections; 0 if they were not counted by LIP."""
+    established: int = 0
+    """The open TCP connections in IPVS."""
 
     @property
     def capacity(self) -> int:
@@ -126,13 +130,13 @@ class Room(Struct, frozen=True):
         return f"{text}{per_server if self.servers > 1 else 'its real server'} ({lips} x {ports})"
 
 
-def conntrack_limit(rooms: Iterable[Room], memory: int) -> int:
-    """Return the ``nf_conntrack_max`` that *rooms* need, within *memory* bytes; 0 without rooms.
+def conntrack_limit(rooms: Iterable[Room], memory: int, *, is_unbounded: bool = False) -> int:
+    """Return the ``nf_conntrack_max`` that *rooms* need, within *memory* bytes.
 
-    Connections of all pools share the table. The kernel allocates an entry only when it is used, so
-    the memory limit only keeps a flood from taking all memory.
+    *is_unbounded* says that other services use the table too. The kernel allocates an entry only
+    when it is used, so the memory limit only keeps a flood from taking all memory.
     """
-    wanted = sum(room.total for room in rooms)
+    wanted = sum(room.total for room in rooms) + (UNBOUNDED_ENTRIES if is_unbounded else 0)
     return min(wanted, memory // MEMORY_PART // ENTRY_SIZE)
 
 
@@ -182,6 +186,7 @@ class Snapshot(Struct, frozen=True):
 
     pools: tuple[PoolUse, ...] = ()
     conntrack: ConntrackStats | None = None
+    conntrack_state: State = State.ROOMY
 
 
 @final
@@ -211,7 +216,7 @@ class ConntrackLost(Struct, frozen=True):
 
     entries: int
     connections: int
-    """TCP connections of FULLNAT services in IPVS."""
+    """Open TCP connections of FULLNAT services in IPVS."""
 
 
 type Turn = PoolTurned | ConntrackTurned | ConntrackLost
@@ -304,6 +309,7 @@ class ExhaustionDetector:
                 PoolUse(pool, *use, self._pools[pool].state) for pool, use in sorted(uses.items())
             ),
             conntrack,
+            self._table.state if conntrack else State.ROOMY,
         )
         self._pools = {
             pool: gauge for pool, gauge in self._pools.items() if gauge.state is not State.ROOMY
@@ -320,7 +326,7 @@ class ExhaustionDetector:
         """
         if conntrack is None:
             return
-        known = sum(load.connections for load in loads if load.place.protocol is Protocol.TCP)
+        known = sum(load.established for load in loads)
         lost = known >= MIN_LOST and conntrack.entries < known * LOST_SHARE
         if lost and not self._lost and not synced:
             yield ConntrackLost(conntrack.entries, known)

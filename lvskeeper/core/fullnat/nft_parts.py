@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.kernel_names import numbered
-from lvskeeper.units import format_address
+from lvskeeper.units import Address, format_address
 
 FAMILY: Final = "inet"
 TABLE: Final = "lvskeeper"
@@ -67,6 +67,7 @@ class Shape(Enum):
     DEVICE = "ifname"
     """The device's name: with its index, a saved ruleset would not load while it is missing."""
     CONNECTION = "{address} . inet_service . {address} . inet_service"
+    FLOW = f"inet_proto . {CONNECTION}"
 
 
 @final
@@ -106,7 +107,7 @@ class Container(Struct, frozen=True):
                 return f"{format_address(key.address)} . {key.port}"
             case Shape.ADDRESS:
                 return format_address(key.address)
-            case Shape.FAMILY | Shape.MAC | Shape.DEVICE | Shape.CONNECTION:
+            case Shape.FAMILY | Shape.MAC | Shape.DEVICE | Shape.CONNECTION | Shape.FLOW:
                 raise ValueError(f"no ruleset has elements of the set {self.name}")
 
     def holds(self, key: ServiceKey) -> bool:
@@ -172,6 +173,11 @@ def _of_family(family: Family) -> tuple[Container, ...]:
         members("hold_vip", Shape.ADDRESS, "the hold of a take-over"),
         members("hold_lip", Shape.ADDRESS, "the hold of a take-over"),
         members("hold_server", Shape.PORT, "the hold of a take-over"),
+        members("late", Shape.ADDRESS, "the rules against late copies of segments"),
+        members("lips", Shape.ADDRESS, "the rules for shared ports"),
+        Container(f"same{digit}", Shape.CONNECTION, family, dynamic=_expiring(10)),
+        Container(f"crossed{digit}", Shape.FLOW, family, dynamic=_expiring(30)),
+        Container(f"crossed_reset{digit}", Shape.FLOW, family, dynamic=_expiring(30)),
     )
 
 
@@ -224,6 +230,12 @@ class Slot(NamedTuple):
 
     container: str
     key: ServiceKey
+
+
+def address_slot(name: str, address: Address, port: int = 0) -> Slot:
+    """Return the slot of *address* in the set *name* of its family."""
+    key = ServiceKey(Family.of(address), Protocol.TCP, address, port)
+    return Slot(name + family_digit(key.family), key)
 
 
 @final

@@ -21,9 +21,10 @@ from lvskeeper.core.fullnat.nft_parts import (
     Container,
     Rule,
     Slot,
+    address_slot,
     family_digit,
 )
-from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import Family
 from lvskeeper.units import Address, format_address
 
 REROUTE_MARK: Final = 0x4C530002
@@ -74,8 +75,7 @@ class OwnClients(Struct, frozen=True):
 
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the sets."""
-        keys = (ServiceKey(Family.of(vip), Protocol.TCP, vip) for vip in self.vips)
-        return {Slot(f"moving{family_digit(key.family)}", key): MEMBER for key in keys}
+        return {address_slot("moving", vip): MEMBER for vip in self.vips}
 
 
 def _noting(digit: str) -> Rule:

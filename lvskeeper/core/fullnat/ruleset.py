@@ -19,11 +19,14 @@ from typing import Final, final
 from msgspec import Struct, field
 from msgspec.structs import force_setattr, replace
 
+from lvskeeper.core.fullnat import shared_ports
 from lvskeeper.core.fullnat.cookie_rules import RAW_CHAIN
 from lvskeeper.core.fullnat.defence import Defences
+from lvskeeper.core.fullnat.late_copies import LateCopies
 from lvskeeper.core.fullnat.nft_parts import (
     CONTAINERS,
     FAMILY,
+    MEMBER,
     PLAIN,
     SWITCH,
     TABLE,
@@ -31,12 +34,13 @@ from lvskeeper.core.fullnat.nft_parts import (
     Container,
     Rule,
     Slot,
+    address_slot,
     family_digit,
     removal,
 )
 from lvskeeper.core.fullnat.one_way import OneWay
 from lvskeeper.core.fullnat.own_clients import OwnClients
-from lvskeeper.core.fullnat.pools import LAST_PORT, Pool
+from lvskeeper.core.fullnat.pools import FIRST_PORT, LAST_PORT, Pool
 from lvskeeper.core.fullnat.shared_machine import SharedMachine
 from lvskeeper.core.fullnat.synproxy import Cookies
 from lvskeeper.core.fullnat.table_content import DIGEST_PREFIX, Content, slot_of
@@ -65,6 +69,12 @@ MAPS: Final = ("mark4", "port4", "any4", "mark6", "port6", "any6")
 
 _BASE_CHAIN: Final = "post"
 _TRANSPORT: Final = "meta l4proto { tcp, udp, sctp }"
+_LOW_UDP: Final = "udp sport < 600"
+"""Clients that need all ports of a LIP, because many send from the same one, as with NTP.
+
+Without a range, the kernel gives a low source port only some 500 other low ones. That is right for
+TCP and for UDP from 600 on: NFS and other RPC servers admit only privileged ports.
+"""
 _MAX_NAME_LENGTH: Final = 96
 
 
@@ -127,6 +137,9 @@ class Ruleset(Struct, frozen=True):
     needs_conntrack: bool = False
     """eBPF programs or conntrackd need conntrack, which works only while some rule uses it."""
     own_clients: OwnClients = field(default_factory=OwnClients)
+    shares_ports: bool = False
+    """Several services lead to one port of a real server, or did so while this table existed."""
+    late_copies: LateCopies = field(default_factory=LateCopies)
 
     def __post_init__(self) -> None:
         named = {pool.name: pool for pool in self.pools}
@@ -160,12 +173,19 @@ class Ruleset(Struct, frozen=True):
         """Return the elements of all maps and sets, with their targets."""
         found = {slot_of(key): source.chain(key.family) for key, source in self.services.items()}
         found |= self.cookies.elements() | self.defences.elements()
-        found |= self.hold.elements() | self.one_way.elements()
+        found |= self.hold.elements() | self.one_way.elements() | self.late_copies.elements()
+        for pool in self.pools if self.shares_ports else ():
+            found |= {address_slot("lips", lip): MEMBER for lip in (*pool.v4, *pool.v6)}
         return found | self.shared.elements() | self.own_clients.elements()
 
     def containers(self) -> tuple[Container, ...]:
         """Return all maps and sets."""
-        translating = tuple(CONTAINERS[name] for name in MAPS) + self.own_clients.containers()
+        translating = (
+            *(CONTAINERS[name] for name in MAPS),
+            *self.own_clients.containers(),
+            *self.late_copies.containers(),
+            *(shared_ports.containers() if self.shares_ports else ()),
+        )
         parts = (self.cookies, self.defences, self.hold, self.one_way, self.shared)
         return (*translating, *(container for part in parts for container in part.containers()))
 
@@ -182,6 +202,8 @@ class Ruleset(Struct, frozen=True):
             *self.one_way.chains(),
             *self.shared.chains(),
             *((_DISARM,) if self.strips_toa else ()),
+            *self.late_copies.chains(),
+            *(shared_ports.chains() if self.shares_ports else ()),
         )
 
     def _pool_chains(self) -> Iterator[Chain]:
@@ -296,7 +318,10 @@ def adopting(wanted: Ruleset, found: Content | None) -> Ruleset:
 
     Existing hooks of SYN cookies stay, with or without services: connections that began with a
     cookie may still be open, and without the hooks their timestamps are no longer translated.
+    The rules for shared ports stay too: the connections of a removed service outlast it in IPVS.
     """
+    if found is not None and shared_ports.REPLIES in found.chains:
+        wanted = replace(wanted, shares_ports=True)
     if found is not None and HELD in found.chains and SWITCH not in found.chains:
         wanted = replace(wanted, hold=replace(wanted.hold, is_hooked=False))
     if found is None or not found.hooked:
@@ -357,14 +382,17 @@ def _pool_chain(source: Source, family: Family, pool: Pool) -> Chain:
         numbered = ", ".join(f"{number} : {text}" for number, text in enumerate(addresses))
         hashed = f"{protocol} saddr{'' if source.per_client else ' . th sport'}"
         choice = f"jhash {hashed} mod {len(addresses)} seed {HASH_SEED:#x} map {{ {numbered} }}"
-    elif source.ports and family is Family.INET6:
-        choice = f"[{choice}]"
-    references = addresses
+    # Before a port, an IPv6 address needs brackets.
+    before_ports = f"[{choice}]" if len(addresses) == 1 and family is Family.INET6 else choice
+
+    def with_ports(match: str, first: int, last: int) -> Rule:
+        ports = f"{first}-{last}"
+        return Rule(f"{match} snat {protocol} to {before_ports}:{ports}", (*addresses, ports))
+
     if source.ports:
-        ports = "{}-{}".format(*source.ports)
-        choice, references = f"{choice}:{ports}", (*addresses, ports)
-    rule = Rule(f"{_TRANSPORT} snat {protocol} to {choice}", references)
-    return Chain(source.chain(family), (rule,))
+        return Chain(source.chain(family), (with_ports(_TRANSPORT, *source.ports),))
+    usual = Rule(f"{_TRANSPORT} snat {protocol} to {choice}", addresses)
+    return Chain(source.chain(family), (with_ports(_LOW_UDP, FIRST_PORT, LAST_PORT), usual))
 
 
 def _structure(ruleset: Ruleset) -> list[str]:

@@ -50,7 +50,7 @@ def read_translation(content: Content | None) -> Translation:
 def _addresses(content: Content, chain: str) -> tuple[Address, ...]:
     """Return the local addresses that *chain* chooses from, without its port ranges."""
     words = (word for rule in content.chains.get(chain, ()) for word in rule)
-    return tuple(parse_address(word) for word in words if "." in word or ":" in word)
+    return tuple(parse_address(word) for word in dict.fromkeys(words) if "." in word or ":" in word)
 
 
 def _cookie_options(chain: str) -> SynProxy:

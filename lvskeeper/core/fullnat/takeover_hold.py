@@ -24,10 +24,10 @@ from lvskeeper.core.fullnat.nft_parts import (
     Container,
     Rule,
     Slot,
-    family_digit,
+    address_slot,
 )
 from lvskeeper.core.fullnat.synproxy import Cookies
-from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.units import Address
 
 SERVERS_COUNTER, CLIENTS_COUNTER = "held_servers", "held_clients"
@@ -94,16 +94,11 @@ class Hold(Struct, frozen=True):
     def elements(self) -> dict[Slot, str]:
         """Return the elements of the sets of addresses."""
         slots = (
-            *(_slot("vip", address) for address in self.vips),
-            *(_slot("lip", address) for address in self.lips),
-            *(_slot("server", *server) for server in self.servers),
+            *(address_slot("hold_vip", address) for address in self.vips),
+            *(address_slot("hold_lip", address) for address in self.lips),
+            *(address_slot("hold_server", *server) for server in self.servers),
         )
         return dict.fromkeys(slots, MEMBER)
-
-
-def _slot(kind: str, address: Address, port: int = 0) -> Slot:
-    key = ServiceKey(Family.of(address), Protocol.TCP, address, port)
-    return Slot(f"hold_{kind}{family_digit(key.family)}", key)
 
 
 def _drop(match: str, container: str, counter: str) -> Rule:

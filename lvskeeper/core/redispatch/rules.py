@@ -188,7 +188,8 @@ class Table:
                 "icmp type destination-unreachable icmp code != frag-needed goto hide_error",
                 "icmpv6 type destination-unreachable goto hide_error",
             )
-            self._chain("to_clients", rules, "forward priority 101")
+            # After IPVS, and after the rules that correct the source of its replies
+            self._chain("to_clients", rules, "forward priority 102")
 
     def _add_output(self) -> None:
         """Add the chains for packets to servers. They follow IPVS, and precede firewalls."""

@@ -20,6 +20,10 @@ class ProbeFailure(NamedTuple):
     """The ports of the virtual server that it concerns; empty for all."""
 
 
+type Refusing = Mapping[str, Mapping[DestKey, ProbeFailure]]
+"""By virtual server: the real servers that answer probes, but refuse the LIPs of FULLNAT."""
+
+
 class Scheduling(NamedTuple):
     """How the kernel chooses a server."""
 

@@ -22,10 +22,11 @@ from lvskeeper.core.sync.transfer.conntrackd import Mode
 from lvskeeper.daemon.director.access.client_access import ClientAccess
 from lvskeeper.daemon.director.addresses.handover import Handover
 from lvskeeper.daemon.director.addresses.host_addresses import HostAddresses
-from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wanted_entries
+from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor
 from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component
+from lvskeeper.daemon.director.base.conntrack_size import wanted_entries
 from lvskeeper.daemon.director.base.shared_machine import own_entries, own_servers
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, needs_ipvs
 from lvskeeper.daemon.director.base.steps import Steps
@@ -40,6 +41,7 @@ from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.programs.vip_checks import VipChecks
 from lvskeeper.daemon.director.redispatch.handshakes import Handshakes
 from lvskeeper.daemon.director.redispatch.refused_lips import RefusedLips
+from lvskeeper.daemon.director.rules.connection_timeouts import ConnectionTimeouts
 from lvskeeper.daemon.director.rules.direct_hold import DirectHold
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
 from lvskeeper.daemon.director.rules.hold_hooks import HoldHooks
@@ -65,6 +67,7 @@ from lvskeeper.daemon.director.services.virtual_servers import (
 from lvskeeper.daemon.director.sync.blocked_ports import BlockedPorts
 from lvskeeper.daemon.director.sync.conntrack_sync import ConntrackSync
 from lvskeeper.daemon.director.sync.conntrackd_process import ConntrackdProcess
+from lvskeeper.daemon.director.sync.crossed_replies import CrossedReplies
 from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.missed_ends import MissedEnds
@@ -165,10 +168,9 @@ class Reconciler:
         self._fast_path = FastPath(self)
         self._cookies = ServiceCookies(self, self.nft_ruleset)
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
-        lips = RefusedLips(self, self.virtual_servers)
-        handshakes = Handshakes(
-            self, self.virtual_servers, self.health, self.flush, lips.on_failed_client
-        )
+        handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
+        lips = RefusedLips(self, self.virtual_servers, handshakes.on_refused_lips)
+        handshakes.on_failed_client = lips.on_failed_client
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -181,8 +183,10 @@ class Reconciler:
             lips,
             agents,
             LipUsageMonitor(self, self._frees_local_ports),
+            ConnectionTimeouts(self, self._note_own_timeouts),
             self.handover,
             *self._make_state_sync(state_dir),
+            CrossedReplies(self, self.nft_ruleset, self._ipvs_sync),
             ReusedPorts(self, self.nft_ruleset),
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )
@@ -540,6 +544,10 @@ class Reconciler:
         if self._sysctls.firewalled is not needed:
             self._sysctls.firewalled = needed
             self.check_sysctls()
+
+    def _note_own_timeouts(self, works: bool) -> None:
+        """Let the next check set sysctls if connections cannot have timeouts of their own."""
+        self._sysctls.has_own_timeouts = works
 
     def check_sysctls(self) -> None:
         """Compare the sysctls with what the configuration needs."""

@@ -3,17 +3,16 @@
 import asyncio
 from collections.abc import Collection, Iterator
 from pathlib import Path
-from typing import Final
 
-from lvskeeper.daemon.director.addresses.lip_usage import wanted_entries
+from lvskeeper.daemon.director.base.conntrack_size import limit_after_start, wanted_entries
 from lvskeeper.daemon.director.base.lip_demand import rooms_of
 from lvskeeper.daemon.director.services.config_warnings import unsupported_options
 from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.kernel.conntrack.table_size import LIMIT
 from lvskeeper.kernel.network.addresses import read_network
-from lvskeeper.kernel.system.sysctls import ROOT, read_number
+from lvskeeper.kernel.system.sysctls import ROOT
+from lvskeeper.sysctl_command import dotted
 from lvskeeper.units import Address, format_address
-
-LIMIT: Final = "net/netfilter/nf_conntrack_max"
 
 
 def notes(
@@ -27,13 +26,13 @@ def notes(
     rooms = rooms_of(spec, native=native)
     found = [str(room) for room in rooms]
     total = sum(room.total for room in rooms)
-    limit = None if native else read_number(LIMIT, root)
-    if limit is not None and limit < total:
-        wanted = wanted_entries(spec)
+    wanted = wanted_entries(spec)
+    limit = None if native else limit_after_start(spec, wanted, root)
+    if limit and limit < total:
         advice = f"; {wanted} fits into the memory of this machine" if wanted > limit else ""
         found.append(
-            f"{LIMIT.replace('/', '.')} is {limit}, below the {total} connections that the pools "
-            f"can carry{advice}"
+            f"{dotted(LIMIT)} will be {limit}, below the {total} connections that the pools can "
+            f"carry{advice}"
         )
     if native:
         found += [

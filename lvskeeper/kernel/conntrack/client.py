@@ -348,6 +348,11 @@ class ConntrackClient:
         sequence = self._channel.sequence()
         return self._entries(request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence)
 
+    def datagrams(self, only: bytes, family: Family) -> Iterator[bytes]:
+        """Yield the same dump as the kernel sends it."""
+        sequence = self._channel.sequence()
+        return self._channel.stream(request(CT_GET, NLM_F_DUMP, sequence, family, only), sequence)
+
     def get(self, identity: bytes, family: Family) -> dict[int, bytes]:
         """Return the attributes of an entry; none if it has ended."""
         sequence = self._channel.sequence()

@@ -308,9 +308,9 @@ class IpvsClient:
         """Return connections and counters of the destinations of a service; one dump."""
         return tuple(self._dump_stats(key))
 
-    def connection_counts(self, key: ServiceKey) -> Iterator[tuple[DestKey, int]]:
-        """Return the connections of each destination; the iteration decodes a complete dump."""
-        return ((stats.key, stats.active + stats.inactive) for stats in self._dump_stats(key))
+    def connection_counts(self, key: ServiceKey) -> Iterator[tuple[DestKey, int, int]]:
+        """Return each destination's active and inactive connections; iterating decodes a dump."""
+        return ((stats.key, stats.active, stats.inactive) for stats in self._dump_stats(key))
 
     def _dump_stats(self, key: ServiceKey) -> Iterator[DestinationStats]:
         return self._stats.read(self.dump_destinations(key), DUMP_SEQUENCE, key.family)

@@ -22,7 +22,9 @@ type Text = str | Callable[[], str]
 class SmallTable:
     """The table *name*. Its methods block, and raise :class:`OperatorError` with its *purpose*."""
 
-    def __init__(self, name: str, purpose: str) -> None:
+    def __init__(self, name: str, purpose: str, *, is_edited: bool = False) -> None:
+        """With *is_edited*, a text has commands that change an existing table, which then stays."""
+        self._is_edited: Final = is_edited
         self._name: Final = name
         self._purpose: Final = purpose
         self._lock: Final = threading.Lock()
@@ -60,7 +62,9 @@ class SmallTable:
     def _write(self, text: Text) -> None:
         if text == self._text and self._is_intact():
             return
-        commands = removal(self._name) + (text if isinstance(text, str) else text())
+        commands = text if isinstance(text, str) else text()
+        if not (commands and self._is_edited):
+            commands = removal(self._name) + commands
         # Prefer the program: the library would keep 2 MB, and more after a long text, so it is
         # reserved for the frequent edits.
         if not tried_by_program(commands) and (errors := self._run(commands)):

@@ -21,9 +21,6 @@ ROOT: Final = Path("/proc/sys")
 CONNTRACK_MINIMUM: Final = 262144
 """The kernel's default of ``nf_conntrack_max`` on machines with more than 4 GiB."""
 
-SMALL_TABLE: Final = 65536
-"""The same on machines with 1 to 4 GiB."""
-
 STRICT: Final = 1
 """``rp_filter``: replies to the source must leave by the interface that received the packet."""
 
@@ -252,23 +249,10 @@ CHECKSUMS: Final = Requirement(
 )
 """Needed by FULLNAT kernels with patch v3 for IPv6 with NAT and FULLNAT."""
 
-
-def recommended_for_fullnat(connections: int = CONNTRACK_MINIMUM) -> tuple[Requirement, ...]:
-    """Return what FULLNAT recommends if its pools have ports for so many *connections*."""
-    lost = "connections do not survive the loss of their conntrack entry"
-    return Requirement(LOOSE, 1, lost), conntrack_table(connections)
-
-
-def conntrack_table(connections: int) -> Requirement:
-    """Return the smallest table that needs no warning, for pools with so many *connections*.
-
-    Even small pools have more ports than a default table, so they say little about the load. The
-    size is shared by all namespaces, and can be set only in the first one.
-    """
-    full = "the kernel drops new connections when the table is full"
-    size = min(connections, SMALL_TABLE)
-    return Requirement("net/netfilter/nf_conntrack_max", size, full, at_least=True)
-
+PICKS_UP: Final = Requirement(
+    LOOSE, 1, "connections do not survive the loss of their conntrack entry"
+)
+"""Recommended for FULLNAT."""
 
 POLICIES: Final = (
     Requirement(

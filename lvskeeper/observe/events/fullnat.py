@@ -3,10 +3,15 @@
 See :mod:`lvskeeper.observe.events.catalogue`.
 """
 
-from typing import Annotated, ClassVar, final
+from typing import Annotated, ClassVar, Final, final
 
 from lvskeeper.observe.events.event import Event, Level
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
+
+_MORE_ENTRIES: Final = (
+    "Raise net.netfilter.nf_conntrack_max. By itself, lvskeeper gives the table at most an eighth "
+    "of the memory."
+)
 
 
 @final
@@ -282,7 +287,23 @@ class ConntrackLost(Event, frozen=True):
         "Find the program that runs `conntrack -F` or `-D`, or a firewall that does so on reload."
     )
     entries: Annotated[int, "connections in the table of connection tracking"]
-    connections: Annotated[int, "TCP connections of FULLNAT services in the table of IPVS"]
+    connections: Annotated[int, "open TCP connections of FULLNAT services in the table of IPVS"]
+
+
+@final
+class ConntrackSmall(Event, frozen=True):
+    """The connection-tracking table is far too small, and lvskeeper may not raise it.
+
+    lvskeeper runs in a container or a network namespace, `lvs_manage_sysctls` is off, or you have
+    set the size yourself.
+    """
+
+    NAME: ClassVar = "conntrack_small"
+    LEVEL: ClassVar = Level.WARNING
+    PROBLEMS: ClassVar = (Kind.CONNTRACK_SMALL,)
+    CURE: ClassVar = "Raise net.netfilter.nf_conntrack_max to the wanted size, on the host."
+    limit: Annotated[int, "nf_conntrack_max"]
+    wanted: Annotated[int, "the size for these services and the memory of this machine"]
 
 
 @final
@@ -292,9 +313,7 @@ class ConntrackNearlyFull(Event, frozen=True):
     NAME: ClassVar = "conntrack_nearly_full"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.CONNTRACK_FULL,)
-    CURE: ClassVar = (
-        "Raise net.netfilter.nf_conntrack_max; `lvskeeper plan` shows what the pools need."
-    )
+    CURE: ClassVar = _MORE_ENTRIES
     entries: Annotated[int, "connections in the table"]
     limit: Annotated[int, "nf_conntrack_max"]
 
@@ -309,9 +328,7 @@ class ConntrackFull(Event, frozen=True):
     NAME: ClassVar = "conntrack_full"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.CONNTRACK_FULL,)
-    CURE: ClassVar = (
-        "Raise net.netfilter.nf_conntrack_max; `lvskeeper plan` shows what the pools need."
-    )
+    CURE: ClassVar = _MORE_ENTRIES
     entries: Annotated[int, "connections in the table"]
     limit: Annotated[int, "nf_conntrack_max"]
     failures: Annotated[int, "dropped packets and removed connections since the last check"]

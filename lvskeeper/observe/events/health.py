@@ -274,7 +274,8 @@ class RealServerReplies(Event, frozen=True):
 class LipsRefused(Event, frozen=True):
     """A real server answers the director's own address, but refuses or ignores its LIPs.
 
-    FULLNAT clients come from the LIPs, so they fail. The server stays in service.
+    FULLNAT clients come from the LIPs, so they fail. The server becomes a suspect, if another one
+    can take its clients.
     """
 
     NAME: ClassVar = "lips_refused"

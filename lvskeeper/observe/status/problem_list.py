@@ -14,7 +14,7 @@ from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.states import FaultKind
 from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.observe.events.vrrp import VrrpOwnerConflict
-from lvskeeper.observe.problem_kinds import ELSEWHERE, Cost
+from lvskeeper.observe.problem_kinds import BYPASSED, DROPPED, ELSEWHERE, Cost
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.causes import causes, remedy
 from lvskeeper.observe.status.check_advice import check_advice
@@ -77,15 +77,21 @@ class ProblemEntry(Struct, frozen=True):
     """Whether an operator has asked for it."""
     detail: str = ""
     """The text without its heading, for a problem that this one causes."""
+    observed: tuple[Cost, str] | None = None
+    """Its cost and effect, if they differ from the usual ones of its kind."""
 
     @property
     def cost(self) -> Cost:
         """What it means for clients."""
+        if self.observed is not None:
+            return self.observed[0]
         return Cost.RISK if self.is_idle and self.kind.cost is Cost.OUTAGE else self.kind.cost
 
     @property
     def effect(self) -> str:
         """The same as a sentence."""
+        if self.observed is not None:
+            return self.observed[1]
         return self.kind.effect if self.cost is self.kind.cost else ELSEWHERE
 
     @property
@@ -96,7 +102,21 @@ class ProblemEntry(Struct, frozen=True):
 
 def list_problems(snapshot: Snapshot) -> list[ProblemEntry]:
     """Return all that is wrong, the worst first."""
-    return sorted(_with_causes([*_problems(snapshot)]), key=lambda problem: _RANK[problem.cost])
+    problems = _with_causes([*_with_suspects([*_problems(snapshot)])])
+    return sorted(problems, key=lambda problem: _RANK[problem.cost])
+
+
+def _with_suspects(problems: list[ProblemEntry]) -> Iterator[ProblemEntry]:
+    """Make one problem of a server that refuses the LIPs, and so is a suspect."""
+    refusing, suspects = (
+        {problem.subject for problem in problems if problem.kind is kind}
+        for kind in (Kind.LIPS_REFUSED, Kind.SERVER_SUSPECT)
+    )
+    for problem in problems:
+        if problem.kind is Kind.LIPS_REFUSED and problem.subject in suspects:
+            yield replace(problem, observed=BYPASSED)
+        elif problem.kind is not Kind.SERVER_SUSPECT or problem.subject not in refusing:
+            yield problem
 
 
 def _with_causes(problems: list[ProblemEntry]) -> Iterator[ProblemEntry]:
@@ -431,7 +451,7 @@ def _is_counted(refusal: ProblemView, director: IpvsProcessView | None) -> bool:
 
 def _is_conntrack_full(director: IpvsProcessView) -> bool:
     entries, limit = director.conntrack_entries, director.conntrack_limit
-    return bool(entries and limit and entries > NEARLY_FULL * limit)
+    return director.conntrack_drops or bool(entries and limit and entries > NEARLY_FULL * limit)
 
 
 def _holders(virtual: VirtualView, snapshot: Snapshot) -> list[InstanceView]:
@@ -604,12 +624,13 @@ def _of_ipvs_process(director: IpvsProcessView) -> Iterator[ProblemEntry]:
                     for virtual in director.virtual_servers
                     if virtual.pool == pool.name
                 ),
+                observed=DROPPED if pool.state == "exhausted" else None,
             )
     if _is_conntrack_full(director):
         entries, limit = director.conntrack_entries, director.conntrack_limit
-        yield ProblemEntry(
-            Kind.CONNTRACK_FULL, "", f"the conntrack table has {entries} of {limit} entries"
-        )
+        text = f"the conntrack table has {entries} of {limit} entries"
+        observed = DROPPED if director.conntrack_drops else None
+        yield ProblemEntry(Kind.CONNTRACK_FULL, "", text, observed=observed)
     if director.state_sync is not None and director.state_sync.keeps is False:
         cause = "; ".join(director.state_sync.doubts)
         yield ProblemEntry(Kind.SYNC_CUTS, "", "a fail-over would cut connections", cause)

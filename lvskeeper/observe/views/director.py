@@ -517,6 +517,8 @@ class IpvsProcessView(Struct, frozen=True):
     pools: tuple[PoolView, ...] = ()
     conntrack_entries: int | None = None
     conntrack_limit: int | None = None
+    conntrack_drops: bool = False
+    """Whether the kernel has just dropped connections because that table was full."""
     syn_cookies: dict[str, int] | None = None
     """Counters of SYN cookies; None if no virtual server uses them."""
     toa: dict[str, int] | None = None

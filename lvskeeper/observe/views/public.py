@@ -20,7 +20,8 @@ SHOWN: Final = {
     "RoleView": "name pid age beat_age needed deaths",
     "IpvsProcessView": "taken dialect virtual_servers pools conntrack_entries conntrack_limit "
     "syn_cookies toa proxy_headers fast_path repairs reset_clients refusal_checks probes "
-    "state_sync handover blocking refusals access programs checks_late",
+    "state_sync handover blocking refusals access programs checks_late "
+    "conntrack_drops",
     "VirtualView": "name services addresses scheduler quorum for_seconds live gain_at lose_below "
     "sorry sorry_serves pool syn_proxy servers refused override suspends devices sticks announce "
     "silent backups_serve cookies blocked",

@@ -6,6 +6,8 @@ import pytest
 from support.networks.site_of_clients import BACK, LIPS, OUTSIDE, Service, Site, address
 from support.waiting import wait_until
 
+from lvskeeper.observe.problem_kinds import Cost
+
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
 
 SERVERS = 21, 22
@@ -26,7 +28,9 @@ def set_firewall(host, rule):
     ],
     ids=["reset", "icmp", "drop"],
 )
-def test_one_refused_lip_is_named_until_the_repair(tmp_path, family, keyword, action, error):
+def test_one_refused_lip_is_named_and_its_server_gets_no_clients_until_the_repair(
+    tmp_path, family, keyword, action, error
+):
     check = "" if keyword else CHECK  # without a check, a probe must show that the server runs
     service, lip = Service("FNAT", "TCP", keyword, family), address(BACK, family, LIPS[1])
     with Site(tmp_path, [1], SERVERS, [service], check).running() as site:
@@ -39,15 +43,19 @@ def test_one_refused_lip_is_named_until_the_repair(tmp_path, family, keyword, ac
         wait_until(lambda: None in site.reached(OUTSIDE, service))
         event = daemon.wait_for("lips_refused", lips=lip, reason=error)
         assert address(BACK, family, 21) in event.fields["real_server"]
-        (problem,) = (it for it in site.problems(1) if it.kind.label == "lips_refused")
+        daemon.wait_for("real_server_suspect", real_server=event.fields["real_server"])
+        (problem,) = site.problems(1)
         assert words in problem.text
         assert "firewall of the real server" in problem.step
         assert words in site.command(1, "explain", "rs", problem.subject)
-        assert not daemon.events("real_server_down", "real_server_suspect")
+        assert problem.cost is Cost.RISK
+        assert site.reached(OUTSIDE, service) == {22}
+        assert not daemon.events("real_server_down")
 
         set_firewall(site.hosts[21], "accept")
         daemon.wait_for("lips_cleared")
-        assert "lips_refused" not in [it.kind.label for it in site.problems(1)]
+        wait_until(lambda: site.reached(OUTSIDE, service) == {*SERVERS})
+        assert site.problems(1) == []
 
 
 def test_served_clients_start_no_probe_and_a_dead_server_is_no_fault_of_the_lips(tmp_path):

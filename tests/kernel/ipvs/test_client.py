@@ -250,7 +250,7 @@ def test_counters_and_connections(traits: Traits) -> None:
     assert stats.counters == Counters(1, 2, 3, 4, 5)
     (server,) = stats.destinations
     assert (server.key, server.active, server.inactive, server.persistent) == (KEY, 7, 8, 9)
-    assert list(client.connection_counts(WEB)) == [(KEY, 7 + 8)]
+    assert list(client.connection_counts(WEB)) == [(KEY, 7, 8)]
     assert server.counters == Counters(1, 2, 3, 4, 5)
 
 

@@ -126,7 +126,7 @@ async def _serve(story, spec, service, network):
     virtuals = VirtualServers(emit, DirectorNotifier(emit, print))
     health = health_loop.HealthLoop(on_health, print, emit)
     director = SimpleNamespace(emit=emit, client=service)
-    watcher = handshakes.Handshakes(director, virtuals, health, flush, lambda _: None)
+    watcher = handshakes.Handshakes(director, virtuals, health, flush)
     await virtuals.adopt(spec, service, {})
     await health.replace(virtuals.pools)
     await virtuals.want(virtuals, service)

@@ -1,34 +1,38 @@
 """Watches how full the pools of LIPs and the conntrack table are."""
 
 import asyncio
-import os
-from collections.abc import Callable, Iterator, Mapping
+import time
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
 from itertools import chain
 from typing import Final, assert_never, final, override
 
 from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.capacity import (
+    CLEAR_SHARE,
     ConntrackLost,
     ConntrackStats,
     ConntrackTurned,
     ExhaustionDetector,
     Load,
+    Place,
     PoolTurned,
     PoolUse,
     Snapshot,
     State,
     Turn,
-    conntrack_limit,
 )
 from lvskeeper.core.ipvs.kernel_info import SyncState
-from lvskeeper.core.ipvs.types import ServiceKey
+from lvskeeper.core.ipvs.types import Protocol, ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.director.base.lip_demand import Places, places_of, rooms_of
+from lvskeeper.daemon.director.base.lip_demand import Places, places_of
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.conntrack.used_ports import used_ports
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.event import Event
@@ -37,6 +41,8 @@ from lvskeeper.units import Address
 
 CAPACITY_INTERVAL: Final = 5.0
 """Seconds between two polls; one costs some 5 us per destination with FULLNAT."""
+USUAL_SHARE, NEAR_SHARE = 0.01, 0.1
+"""Largest share of one core for counting the ports; the second if a pool may be nearly full."""
 
 
 @final
@@ -51,6 +57,8 @@ class LipUsageMonitor(Component):
         self._conntrack = ConntrackClient()
         self._spec: DirectorSpec | None = None
         self._places: Places = {}
+        self._used: Mapping[Place, Mapping[Address, int]] = {}
+        self._counted_at = self._count_took = 0.0
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -71,32 +79,63 @@ class LipUsageMonitor(Component):
         if spec is not self._spec:
             self._places = await asyncio.to_thread(places_of, spec, native=native)
             self._spec = spec
-        locations = self._places
-        if not locations and self._exhaustion.snapshot == Snapshot():
+        if not self._places and self._exhaustion.snapshot == Snapshot():
             return
-        connections = dict.fromkeys(chain.from_iterable(map(dict.values, locations.values())), 0)
+        loads, conflicts = await self._loads_in_ipvs(native=native)
+        if not native:
+            loads = await self._with_used_ports(spec, loads)
+        found = self._stats() if self._places and not native else None
+        synced = found is not None and (self._frees_ports() or _receives_sync(client))
+        turns = self._exhaustion.on_poll(loads, found, conflicts if native else None, synced=synced)
+        for turn in turns:
+            self._emit(event_of(turn))
+
+    async def _loads_in_ipvs(self, *, native: bool) -> tuple[list[Load], dict[str, int]]:
+        """Return the loads as IPVS counts them, and a FULLNAT kernel's conflicts by pool."""
+        client, locations = self._director.client, self._places
+        every = dict.fromkeys(chain.from_iterable(map(dict.values, locations.values())), 0)
+        established = dict(every)
         counted: dict[str, dict[Address, int]] = {}
         conflicts: dict[str, int] = {}
         time_slice = TimeSlice()
         for key, known in locations.items():
-            for server, count in client.connection_counts(key):
+            for server, active, inactive in client.connection_counts(key):
                 if server in known:
-                    connections[known[server]] += count
+                    every[known[server]] += active + inactive
+                    established[known[server]] += active if key.protocol is Protocol.TCP else 0
                 await time_slice.yield_if_used()
             if native:
                 pool = next(iter(known.values()))[0].pool
                 _add_locals(client, key, counted.setdefault(pool, {}), conflicts, pool)
-        connection_counts = [
-            Load(location, lips, count, _leaning(counted.get(location.pool, {})))
-            for (location, lips), count in connections.items()
+        loads = [
+            Load(
+                place, lips, count, _leaning(counted.get(place.pool, {})), established[place, lips]
+            )
+            for (place, lips), count in every.items()
         ]
-        found = self._stats() if locations and not native else None
-        synced = found is not None and (self._frees_ports() or _receives_sync(client))
-        turns = self._exhaustion.on_poll(
-            connection_counts, found, conflicts if native else None, synced=synced
-        )
-        for turn in turns:
-            self._emit(event_of(turn))
+        return loads, conflicts
+
+    async def _with_used_ports(self, spec: DirectorSpec, loads: list[Load]) -> list[Load]:
+        """Return *loads* with the ports in conntrack.
+
+        IPVS keeps a connection for longer than it holds its port, and lacks the copies of a peer.
+        """
+        if not (spec.state_sync or any(load.connections for load in loads)):
+            self._used, self._count_took = {}, 0.0
+            return loads
+        is_near = any(load.share >= CLEAR_SHARE for load in loads)
+        began = time.monotonic()
+        if began - self._counted_at >= self._count_took / (NEAR_SHARE if is_near else USUAL_SHARE):
+            try:
+                self._used = await asyncio.to_thread(_count_ports, spec, loads)
+            except OperatorError:
+                return loads
+            self._counted_at, self._count_took = began, time.monotonic() - began
+        used = (self._used.get(load.place, {}) for load in loads)
+        return [
+            replace(load, connections=sum(by_lip.values()), leaning=_leaning(by_lip))
+            for load, by_lip in zip(loads, used, strict=True)
+        ]
 
     @override
     async def close(self) -> None:
@@ -117,6 +156,7 @@ def with_capacity(view: IpvsProcessView, capacity: Snapshot) -> IpvsProcessView:
         pools=tuple(map(_view_pool, capacity.pools)),
         conntrack_entries=tracked.entries if tracked else None,
         conntrack_limit=tracked.limit if tracked else None,
+        conntrack_drops=capacity.conntrack_state is State.EXHAUSTED,
     )
 
 
@@ -137,10 +177,10 @@ def _receives_sync(client: IpvsClient) -> bool:
     return any(daemon.state is SyncState.BACKUP for daemon in client.daemons())
 
 
-def wanted_entries(spec: DirectorSpec) -> int:
-    """Return the ``nf_conntrack_max`` that the pools of *spec* need, limited by memory."""
-    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
-    return conntrack_limit(rooms_of(spec), memory)
+def _count_ports(spec: DirectorSpec, loads: Iterable[Load]) -> dict[Place, Counter[Address]]:
+    lips = {pool.name: frozenset(lip.address for lip in pool.addresses) for pool in spec.pools}
+    with closing(ConntrackClient()) as conntrack:
+        return used_ports(conntrack, {load.place: lips[load.place.pool] for load in loads})
 
 
 def _add_locals(

@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.defence import Defences
+from lvskeeper.core.fullnat.late_copies import TRANSLATED_SINCE, LateCopies
 from lvskeeper.core.fullnat.nft_parts import is_tcp
 from lvskeeper.core.fullnat.one_way import OneWay
 from lvskeeper.core.fullnat.own_clients import OwnClients
@@ -19,7 +20,7 @@ from lvskeeper.core.fullnat.ruleset import KEEP, Ruleset, Source, covering, expe
 from lvskeeper.core.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
 from lvskeeper.core.fullnat.table_content import Content, differences
 from lvskeeper.core.fullnat.takeover_hold import Hold
-from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, ServiceKey
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
 from lvskeeper.daemon.director.base.shared_machine import shared_machine
 from lvskeeper.daemon.specs.director import (
@@ -29,6 +30,7 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
+from lvskeeper.kernel.system.release import is_at_least
 from lvskeeper.units import Address
 
 type Measured = Mapping[ServiceKey, tuple[int, int]]
@@ -36,6 +38,7 @@ type Measured = Mapping[ServiceKey, tuple[int, int]]
 
 EMPTY: Final = Ruleset()
 UNDEFENDED: Final = DefenceSpec()
+IS_OLD_KERNEL: Final = not is_at_least(TRANSLATED_SINCE)
 
 
 def ruleset_of(
@@ -44,6 +47,7 @@ def ruleset_of(
     *,
     tracked: bool = False,
     own: AbstractSet[Address] = frozenset(),
+    drops_late_copies: bool = IS_OLD_KERNEL,
 ) -> Ruleset:
     """Return the ruleset that the virtual servers of *spec* need, as if each had a server.
 
@@ -85,7 +89,35 @@ def ruleset_of(
         shared=shared_machine(spec, own),
         needs_conntrack=needs_entries,
         own_clients=_own_clients(spec, own),
+        shares_ports=bool(fullnat) and _shares_ports(spec),
+        late_copies=_late_copies(spec, pools, fullnat) if drops_late_copies else LateCopies(),
     )
+
+
+def _shares_ports(spec: DirectorSpec) -> bool:
+    """Return whether FULLNAT can lead to a port of a real server that another service leads to."""
+    ports: dict[Address, dict[tuple[Protocol, int], bool]] = {}
+    """By server and port, where 0 stands for all: whether FULLNAT leads there."""
+    for virtual in spec.virtual_servers:
+        for key, server in product(virtual.keys, virtual.servers):
+            is_fullnat = server.forward is Forward.FULLNAT
+            # One such service stands for many addresses or ports.
+            if is_fullnat and (key.fwmark or (server.port and not key.port)):
+                return True
+            known, port = ports.setdefault(server.address, {}), server.port or key.port
+            overlapping = ((key.protocol, port), (key.protocol, 0)) if port else known
+            if any(place in known and (is_fullnat or known[place]) for place in overlapping):
+                return True
+            known[key.protocol, port] = is_fullnat
+    return False
+
+
+def _late_copies(
+    spec: DirectorSpec, pools: Iterable[Pool], fullnat: Iterable[ServiceKey]
+) -> LateCopies:
+    lips = {address for pool in pools for address in (*pool.v4, *pool.v6)}
+    vips = {key.address for key in fullnat if is_tcp(key)}
+    return LateCopies(frozenset(lips | (vips & _two_way_addresses(spec))))
 
 
 def serving_only(wanted: Ruleset, serving: AbstractSet[ServiceKey]) -> Ruleset:
@@ -127,6 +159,8 @@ def union(old: Ruleset, new: Ruleset) -> Ruleset:
         shared=new.shared,
         needs_conntrack=old.needs_conntrack or new.needs_conntrack,
         own_clients=old.own_clients | new.own_clients,
+        shares_ports=old.shares_ports or new.shares_ports,
+        late_copies=new.late_copies,
     )
 
 
@@ -214,28 +248,33 @@ def _one_way(spec: DirectorSpec, every: list[ServiceKey]) -> OneWay:
     return OneWay.of(found, [key for key in every if key not in found])
 
 
-def _hold(spec: DirectorSpec, pools: Iterable[Pool]) -> Hold:
-    """Return which packets are held after a take-over, if the peer sends its connections.
+def _two_way_addresses(spec: DirectorSpec) -> set[Address]:
+    """Return the addresses of TCP services all of whose connections conntrack sees whole.
 
     If replies bypass the director, conntrack has fewer connections than IPVS, so the addresses of
     such services are left out. If such a service uses a firewall mark, its addresses are unknown,
     so all addresses are left out.
     """
-    if spec.state_sync is None or not spec.state_sync.hold:
-        return Hold()
     included: set[Address] = set()
     excluded: set[Address] = set()
     for virtual in spec.virtual_servers:
         if returns_through_director(virtual):
             included.update(key.address for key in virtual.keys if is_tcp(key))
         elif any(key.fwmark for key in virtual.keys):
-            excluded |= {key.address for other in spec.virtual_servers for key in other.keys}
+            return set()
         else:
             excluded.update(key.address for key in virtual.keys)
+    return included - excluded
+
+
+def _hold(spec: DirectorSpec, pools: Iterable[Pool]) -> Hold:
+    """Return which packets are held after a take-over, if the peer sends its connections."""
+    if spec.state_sync is None or not spec.state_sync.hold:
+        return Hold()
     lips = (address for pool in pools for address in (*pool.v4, *pool.v6))
     # Only with a delay can a copy come after the replies; their chain costs each packet some time.
     servers = _nat_servers(spec) if spec.state_sync.copy_after else ()
-    return Hold(frozenset(included - excluded), frozenset(lips), frozenset(servers))
+    return Hold(frozenset(_two_way_addresses(spec)), frozenset(lips), frozenset(servers))
 
 
 def _nat_servers(spec: DirectorSpec) -> Iterator[DestKey]:

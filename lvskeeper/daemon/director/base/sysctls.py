@@ -7,9 +7,11 @@ from typing import Final, final
 from msgspec import Struct, field
 from msgspec.structs import replace
 
+from lvskeeper.core.fullnat.timeouts import keeps_flows
 from lvskeeper.core.ipvs.dialect import Dialect, Traits
 from lvskeeper.core.ipvs.kernel_info import Timeouts
-from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, Protocol, ServiceFlag
+from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, ServiceFlag
+from lvskeeper.daemon.director.base.conntrack_size import ConntrackSize
 from lvskeeper.daemon.director.base.desired_ruleset import (
     copies_nat,
     leaves_nat_to_ipvs,
@@ -25,10 +27,11 @@ from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
 from lvskeeper.kernel.system.sysctls import (
     ASYMMETRIC,
     CHECKSUMS,
-    CONNTRACK_MINIMUM,
+    CONNTRACK,
     COPIES,
     EVENTS,
     LIBERAL,
+    PICKS_UP,
     POLICIES,
     RESCHEDULES,
     RESETS,
@@ -41,7 +44,6 @@ from lvskeeper.kernel.system.sysctls import (
     Requirement,
     State,
     ensure,
-    recommended_for_fullnat,
     required_for_copies,
     required_for_datagrams,
     required_for_fullnat,
@@ -75,8 +77,6 @@ MAX_COPY_TIMEOUT: Final = 432_000
 UDP_TIMEOUT: Final = 300
 """Seconds for which IPVS keeps an idle UDP flow, unless `lvs_timeouts` changes that."""
 
-DNS: Final = 53
-
 DIFFERS_FROM_FILE: Final = "it differs from `ipvs_sysctls`"
 
 
@@ -107,6 +107,7 @@ class _Needs(Struct, frozen=True):
     """Whether the kernel must compute checksums itself (FULLNAT kernels)."""
     fast_path: tuple[Requirement, ...] = ()
     datagrams: tuple[Requirement, ...] = ()
+    """For flows that have no timeouts of their own."""
     redispatch: tuple[Requirement, ...] = ()
     untracked_nat: bool = False
     """Whether ``state_sync`` leaves the connections through NAT to IPVS's sync daemon."""
@@ -127,6 +128,12 @@ class WantedSysctls(Struct, frozen=True):
     configured: tuple[Requirement, ...]
     """`ipvs_sysctls`, which each start and reload sets."""
 
+    @property
+    def tracks(self) -> bool:
+        """Whether the connections of IPVS get entries in conntrack."""
+        every = (*self.needed, *self.configured)
+        return any(item.name == CONNTRACK.name and item.wanted for item in every)
+
 
 @final
 class ManagedSysctls:
@@ -136,6 +143,7 @@ class ManagedSysctls:
         self._emit = emit
         self._liberal: Final = LiberalFile(run_dir)
         self._root: Final = root
+        self._table_size: Final = ConntrackSize(emit, root)
         self._problems = ReportedProblems[Event]()
         self._advice = ReportedProblems[Event]()
         """Findings about values that work but have a disadvantage."""
@@ -145,28 +153,27 @@ class ManagedSysctls:
         """IPVS's present timeouts, which another program may have set."""
         self.firewalled = False
         """Whether a firewall on this machine drops replies unless conntrack knows them."""
+        self.has_own_timeouts = True
+        """Whether the kernel can give connections timeouts of their own."""
 
     def problems(self) -> Iterator[ProblemView]:
         """Yield the sysctls that have a wrong value, but not sysctls that this kernel lacks."""
         for event in self._problems.current:
             if isinstance(event, events.SysctlWrong):
                 yield view_problem(event)
+        yield from self._table_size.problems()
 
-    def apply(
-        self, spec: DirectorSpec, traits: Traits, connections: int = CONNTRACK_MINIMUM
-    ) -> bool:
+    def apply(self, spec: DirectorSpec, traits: Traits, connections: int = 0) -> bool:
         """Set the sysctls that *spec* requires, as far as *spec* allows setting them.
 
-        *connections* is the capacity of the pools. Returns whether one of `ipvs_sysctls` was set,
-        because that may change the kernel's defaults. Raises nothing. Costs some 20 microseconds
-        per sysctl, and as much per route.
+        If the services need conntrack, its table must hold so many *connections*. Returns whether
+        one of `ipvs_sysctls` was set, because that may change the kernel's defaults. Raises
+        nothing. Costs some 20 microseconds per sysctl, and as much per route.
         """
         self._problems, self._advice = ReportedProblems[Event](), ReportedProblems[Event]()
         return self._keep(spec, traits, connections, may_write=True)
 
-    def check(
-        self, spec: DirectorSpec, traits: Traits, connections: int = CONNTRACK_MINIMUM
-    ) -> None:
+    def check(self, spec: DirectorSpec, traits: Traits, connections: int = 0) -> None:
         """Repair changed sysctls if `lvs_manage_sysctls` allows it, and report the others."""
         self._keep(spec, traits, connections, may_write=spec.manage_sysctls)
 
@@ -176,7 +183,11 @@ class ManagedSysctls:
         if spec is not self._spec:
             # This takes tens of milliseconds for thousands of virtual servers.
             self._spec, self._needs = spec, _needs_of(spec, traits)
-        wanted = _wanted(spec, self._needs, self.timeouts, connections, firewalled=self.firewalled)
+        needs = self._needs
+        if self.has_own_timeouts:
+            needs = _with_own_timeouts(spec, needs)
+        wanted = _wanted(spec, needs, self.timeouts, firewalled=self.firewalled)
+        self._table_size.keep(spec, connections if wanted.tracks else 0)
         self._report_all(self._ensure(wanted.needed, set_allowed=spec.manage_sysctls))
         advised = self._ensure(wanted.advised, set_allowed=spec.manage_sysctls)
         self._report_all(advised, self._advice)
@@ -266,13 +277,20 @@ class ManagedSysctls:
             self._emit(new)
 
 
-def wanted_sysctls(spec: DirectorSpec, traits: Traits, connections: int) -> WantedSysctls:
-    """Return the sysctls for *spec* at a start; *connections* is the capacity of its pools."""
-    return _wanted(spec, _needs_of(spec, traits), Timeouts(), connections, firewalled=False)
+def wanted_sysctls(spec: DirectorSpec, traits: Traits) -> WantedSysctls:
+    """Return the sysctls for *spec* at a start."""
+    needs = _with_own_timeouts(spec, _needs_of(spec, traits))
+    return _wanted(spec, needs, Timeouts(), firewalled=False)
+
+
+def _with_own_timeouts(spec: DirectorSpec, needs: _Needs) -> _Needs:
+    """Return *needs* without what the timeouts of connections replace; copies cannot have any."""
+    has_copies = spec.state_sync is not None and spec.state_sync.tracks
+    return needs if has_copies or not spec.manage_sysctls else replace(needs, datagrams=())
 
 
 def _wanted(
-    spec: DirectorSpec, needs: _Needs, timeouts: Timeouts, connections: int, *, firewalled: bool
+    spec: DirectorSpec, needs: _Needs, timeouts: Timeouts, *, firewalled: bool
 ) -> WantedSysctls:
     needed = _required_by_services(spec, needs, timeouts, firewalled=firewalled)
     # Sysctls that a service requires have priority over `ipvs_sysctls`.
@@ -285,9 +303,7 @@ def _wanted(
         advised = _required_by_copies(spec, timeouts.tcp)
         if spec.state_sync and spec.state_sync.is_pair and not needs.cookies:
             advised += (SHORT_TAKEOVER,)
-    recommended: tuple[Requirement, ...] = ()
-    if needs.families:
-        recommended = recommended_for_fullnat(connections)
+    recommended = (PICKS_UP,) if needs.families else ()
     return WantedSysctls(needed, advised, recommended, configured)
 
 
@@ -377,22 +393,24 @@ def _required_by_redispatch(spec: DirectorSpec) -> tuple[Requirement, ...]:
     return (RESCHEDULES,) if any(virtual.redispatch for virtual in spec.virtual_servers) else ()
 
 
+def copy_timeouts(spec: DirectorSpec, present: int = 0) -> tuple[Requirement, ...]:
+    """Return the timeouts with which conntrack outlasts IPVS, whose timeout may be *present*."""
+    return required_for_copies(min(max(spec.timeouts.tcp, present, TCP_TIMEOUT), MAX_COPY_TIMEOUT))
+
+
 def _required_by_copies(spec: DirectorSpec, present: int) -> tuple[Requirement, ...]:
     """Return the sysctls for ``state_sync``; another program may have set a *present* timeout."""
-    idle = min(max(spec.timeouts.tcp, present, TCP_TIMEOUT), MAX_COPY_TIMEOUT)
     if not (spec.state_sync and spec.state_sync.tracks):
         return ()
     if spec.state_sync.copy_after:  # it even needs the events, so they are no mere advice
-        return required_for_copies(idle)
-    return (*required_for_copies(idle), EVENTS)
+        return copy_timeouts(spec, present)
+    return (*copy_timeouts(spec, present), EVENTS)
 
 
 def _required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
     """Return the sysctls for UDP with FULLNAT, or with copies of NAT, on a stock kernel.
 
     With NAT, a gateway would masquerade the server's side of a flow that conntrack has forgotten.
-    DNS needs none: its servers only send replies, and a longer timeout would make its many flows
-    hold their ports for longer.
     """
     tracked = TRANSLATING if copies_nat(spec) else {Forward.FULLNAT}
     needed = any(
@@ -400,7 +418,7 @@ def _required_by_udp(spec: DirectorSpec) -> tuple[Requirement, ...]:
         and not virtual.flags & ServiceFlag.ONE_PACKET
         for virtual in spec.virtual_servers
         for key in virtual.keys
-        if key.fwmark or (key.protocol is Protocol.UDP and key.port != DNS)
+        if keeps_flows(key)
     )
     return required_for_datagrams(spec.timeouts.udp or UDP_TIMEOUT) if needed else ()
 

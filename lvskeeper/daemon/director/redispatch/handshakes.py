@@ -16,6 +16,7 @@ from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.spec import ForwardingPath
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.rules import TABLE, Table, Watched
+from lvskeeper.core.redispatch.weights import Refusing
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.redispatch.probing import Probing
@@ -46,11 +47,11 @@ class Handshakes(Component):
         virtual_servers: VirtualServers,
         health: HealthLoop,
         flush: Callable[[], Awaitable[None]],
-        on_refusal: Callable[[DestKey], None],
     ) -> None:
         """*flush* applies the changes of *virtual_servers* to the kernel."""
         super().__init__(director)
-        self._report_refusal = on_refusal
+        self.on_failed_client: Callable[[DestKey], None] = lambda _: None
+        """Learns of each server that has refused a client."""
         self._health = health
         self._probing = Probing(director, virtual_servers, health)
         self._redispatcher = Redispatcher(director.emit, virtual_servers, self._probing, flush)
@@ -62,6 +63,10 @@ class Handshakes(Component):
         """Use *marks* for the checks and probes that reach real servers at the virtual address."""
         self._health.use_marks(marks)
         self._probing.use_marks(marks)
+
+    def on_refused_lips(self, servers: Refusing) -> None:
+        """Make suspects of the *servers*, which refuse the LIPs."""
+        self._probing.on_refused_lips(servers)
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
@@ -94,7 +99,7 @@ class Handshakes(Component):
 
     def _on_refusal(self, address: Address, port: int) -> None:
         self._probing.on_refusal(DestKey(address, port))
-        self._report_refusal(DestKey(address, port))
+        self.on_failed_client(DestKey(address, port))
 
     @override
     def jobs(self) -> Iterator[Job]:

@@ -12,7 +12,7 @@ from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.probe_state import Target
 from lvskeeper.core.redispatch.suspects import Suspects
-from lvskeeper.core.redispatch.weights import ProbeFailure, all_refuse, joined
+from lvskeeper.core.redispatch.weights import ProbeFailure, Refusing, all_refuse, joined
 from lvskeeper.daemon.director.base.component import Director
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.redispatch.probed_servers import ProbedServers
@@ -48,6 +48,7 @@ class Probing:
         self._marks: Mapping[ForwardingPath, int] = {}
         self._changes = 0
         """The changes of the unresponsive servers that the virtual servers know of."""
+        self._refusing_lips: Refusing = {}
         self._by_name: dict[str, dict[DestKey, ProbeFailure]] = {}
         """The unresponsive servers of each virtual server that has one."""
         self._reported: dict[str, dict[int, frozenset[DestKey]]] = {}
@@ -91,6 +92,12 @@ class Probing:
                     if (virtual := self._virtual_servers.get(member.virtual)) is not None:
                         virtual.redispatch.refused[member.key] = now
         self._start_probes()
+
+    def on_refused_lips(self, servers: Refusing) -> None:
+        """Treat *servers* as unresponsive, whatever their probes find."""
+        self._refusing_lips = servers
+        self._find_unresponsive()
+        self.news.set()
 
     def on_health(self, name: str, effects: Iterable[PoolEffect[DestKey]]) -> None:
         """Learn what the checks of the virtual server *name* have found."""
@@ -190,6 +197,8 @@ class Probing:
                 if suspicion.refuses or index.moves_clients(member):
                     servers = self._by_name.setdefault(member.virtual, {})
                     servers[member.key] = joined(servers.get(member.key), suspicion, member.port)
+        for name, refusing in self._refusing_lips.items():
+            self._by_name[name] = {**refusing, **self._by_name.get(name, {})}
 
     def _mark_suspects(self, now: float, *, all_of_them: bool) -> bool:
         """Pass the unresponsive servers to their virtual servers; return whether suspects change.

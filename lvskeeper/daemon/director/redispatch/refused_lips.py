@@ -1,8 +1,8 @@
-"""Reports real servers whose firewall admits the director's checks, but not its LIPs."""
+"""Finds real servers whose firewall admits the director's checks, but not its LIPs."""
 
 import asyncio
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from math import inf
 from typing import Final, final, override
 
@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.refused_lips import LipTest
 from lvskeeper.core.ipvs.types import DestKey, Family, Forward, Protocol
+from lvskeeper.core.redispatch.weights import ProbeFailure, Refusing, joined
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.redispatch.target_index import connects_to
@@ -37,11 +38,11 @@ class FullnatServers:
     """The TCP ports of the real servers with FULLNAT."""
 
     def __init__(self, spec: DirectorSpec) -> None:
-        self._pools: Final = {pool.name: pool.addresses for pool in spec.pools}
+        self.pools: Final = {pool.name: pool.addresses for pool in spec.pools}
         self.members: Final[dict[DestKey, list[tuple[VirtualServerSpec, RealServerSpec]]]] = {}
         for virtual in spec.virtual_servers:
             ports = {key.port for key in virtual.keys if key.protocol is Protocol.TCP}
-            for server in virtual.servers if virtual.pool in self._pools else ():
+            for server in virtual.servers if virtual.pool in self.pools else ():
                 if server.forward is Forward.FULLNAT:
                     for port in {server.port or port for port in ports} - {0}:
                         key = DestKey(server.address, port)
@@ -50,7 +51,7 @@ class FullnatServers:
     def lips_here(self, server: DestKey) -> list[Address]:
         """Return the LIPs of *server* that this machine has. Raises :class:`OperatorError`."""
         pools = {virtual.pool for virtual, _ in self.members.get(server, ())}
-        lips = {lip.address for pool in pools for lip in self._pools[pool]}
+        lips = {lip.address for pool in pools for lip in self.pools[pool]}
         return sorted(own_addresses(lip for lip in lips if len(lip) == len(server.address)))
 
 
@@ -76,10 +77,19 @@ def _in_words(refused: Mapping[Address, str]) -> tuple[str, str]:
 
 @final
 class RefusedLips(Component):
-    """Probes a server from the LIPs after clients have failed there. It takes no server out."""
+    """Probes a server from the LIPs after clients have failed there."""
 
-    def __init__(self, director: Director, virtual_servers: VirtualServers) -> None:
+    def __init__(
+        self,
+        director: Director,
+        virtual_servers: VirtualServers,
+        report: Callable[[Refusing], None],
+    ) -> None:
+        """*report* learns which servers refuse LIPs, and so may become suspects."""
         super().__init__(director)
+        self._report: Final = report
+        self._since: Final[dict[DestKey, float]] = {}
+        """When each refusing server was found."""
         self._virtual_servers: Final = virtual_servers
         self._servers = FullnatServers(DirectorSpec())
         self._families: set[Family] = set()
@@ -93,6 +103,8 @@ class RefusedLips(Component):
     async def after_table(self, spec: DirectorSpec) -> None:
         self._servers = await asyncio.to_thread(FullnatServers, spec)
         self._families = {Family.of(server.address) for server in self._servers.members}
+        if self._since:
+            self._report(self._refusing())
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -170,6 +182,29 @@ class RefusedLips(Component):
         before = test.refused
         test.on_probes(failed, time.monotonic())
         if test.refused and not before:
+            self._since[server] = time.monotonic()
             self._emit(LipsRefused(str(server), *_in_words(test.refused)))
         elif before and not test.refused:
+            del self._since[server]
             self._emit(LipsCleared(str(server)))
+        if test.refused != before:
+            self._report(self._refusing())
+
+    def _refusing(self) -> Refusing:
+        found: dict[str, dict[DestKey, ProbeFailure]] = {}
+        for port, since in self._since.items():
+            for virtual, server in self._servers.members.get(port, ()):
+                if failure := self._failure(port, virtual.pool, since):
+                    has_ports = not server.port and len({key.port for key in virtual.keys}) > 1
+                    servers, key = found.setdefault(virtual.name, {}), server_key(server)
+                    servers[key] = joined(servers.get(key), failure, port.port if has_ports else 0)
+        return found
+
+    def _failure(self, port: DestKey, pool: str, since: float) -> ProbeFailure | None:
+        lips = {it.address for it in self._servers.pools[pool] if len(it.address) == len(port[0])}
+        refused = {lip: error for lip, error in self._tests[port].refused.items() if lip in lips}
+        if not refused:
+            return None
+        reason = "it fails for clients from {}: {}".format(*_in_words(refused))
+        # A persistent server leaves the table, which would cut the connections of working LIPs.
+        return ProbeFailure(since, reason, is_lasting=len(refused) == len(lips))

@@ -97,6 +97,11 @@ class NftRuleset:
         return self._current.cookies
 
     @property
+    def shares_ports(self) -> bool:
+        """Whether the table has the rules for services that lead to one port of a real server."""
+        return self._current.shares_ports
+
+    @property
     def serving(self) -> frozenset[ServiceKey]:
         """The services that may send SYN cookies, because they have a real server."""
         return self._serving
@@ -412,7 +417,10 @@ class NftRuleset:
         )
         hold = replace(wanted.hold.beside(cookies), is_hooked=self._current.hold.is_hooked)
         strips_toa = wanted.strips_toa and self._strip
-        return replace(wanted, cookies=cookies, hold=hold, strips_toa=strips_toa)
+        shares_ports = bool(wanted.pools) and (wanted.shares_ports or self._current.shares_ports)
+        return replace(
+            wanted, cookies=cookies, hold=hold, strips_toa=strips_toa, shares_ports=shares_ports
+        )
 
     async def _become(self, nft: Nft, requested: Ruleset) -> None:
         """Change the table to *requested*: edit it if its content is known, else replace it."""

@@ -35,7 +35,7 @@ LOCAL: Final = SyncDaemon(SyncState.BACKUP, "lo", sync_id=254)
 READ_TIME: Final = 0.5
 """Seconds for the kernel's thread to read the last of these messages."""
 _BACKUP_ONLY: Final = "net/ipv4/vs/backup_only"
-_AT_RISK: Final = "connections from the peer may end after IPVS's timeout"
+_AT_RISK: Final = "IPVS may end open connections"
 
 
 @final
