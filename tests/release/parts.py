@@ -117,6 +117,7 @@ PARTS = (
         Files("defence", "e2e/defence/*"),
         Files("fullnat", "e2e/fullnat/*"),
         Files("kernel", "kernel/*"),
+        Files("mission", "mission/*", load=Load.ONE_PROCESSOR),
     )),
     Part("sync", "state_sync", (
         Files("fail-over", "e2e/pair/test_state_sync.py"),

@@ -99,8 +99,9 @@ def _without_links(path: str) -> str:
     return f"{os.path.realpath(folder).rstrip('/')}/{name}"
 
 
-def write(target: Path, purposes: Sequence[str] = PURPOSES) -> None:
-    _write(target, {"": files(purposes)})
+def write(target: Path, purposes: Sequence[str] = PURPOSES, also: Iterable[Path] = ()) -> None:
+    """*also* are folders that the checkout does not show."""
+    _write(target, {"": [*files(purposes), *(path for top in also for path in _tree(str(top)))]})
 
 
 def write_with_system(target: Path, system: Path, kernel: Path) -> None:

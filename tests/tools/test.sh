@@ -147,6 +147,8 @@ claims_layer() {
     vm_layers 1 "not integration" claim all test
 }
 
+judge_mission() { LVSKEEPER_KERNEL=$1 PYTHONPATH=tests "$python" -m mission; }
+
 long_layers() {
     local kernel=() where newest
     packaging/kernel.sh 2>&1 | tee "$work/kernel"
@@ -157,6 +159,8 @@ long_layers() {
     fi
     if where=$("$python" -m lvskeeper.lab where "${kernel[@]}" 2>&1); then
         start ipvs "$where" in_lab "${kernel[@]}" -- -m ipvs "${files[@]}"
+        finish
+        start mission "$where" judge_mission "${LVSKEEPER_KERNEL:-oldest}"
     else
         skip ipvs "$where"
     fi
@@ -167,6 +171,8 @@ long_layers() {
         skip newest "no newer kernel than that of layer ipvs; $(tail -n 1 "$work/kernel")"
     else
         start newest "$newest" in_lab --kernel newest -- -m ipvs "${files[@]}"
+        finish
+        start mission2 "$newest" judge_mission newest
     fi
 }
 
