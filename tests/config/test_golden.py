@@ -44,10 +44,12 @@ def load_bad(name: str) -> Loaded:
         "advice.conf",
         "kernel.conf",
         "namespace.conf",
+        "patched.conf",
         "programs.conf",
         "usual.conf",
     }
     host = HOST if name in on_host else None
+    HOST.patched = name == "patched.conf"
 
     def read(node: str, here: bool) -> Loaded:
         around = Surroundings(config_id=node)
@@ -64,7 +66,7 @@ def load_bad(name: str) -> Loaded:
 @pytest.mark.parametrize("name", NAMES)
 def test_text(name: str) -> None:
     loaded = load_bad(name)
-    assert (loaded.config is None) == (name not in {"kernel.conf", "pair.conf"})
+    assert (loaded.config is None) == (name not in {"kernel.conf", "pair.conf", "patched.conf"})
     text = "\n".join(render_text(one) for one in loaded.diagnostics) + "\n"
     golden = BAD / f"{name}.txt"
     if os.environ.get("LVSKEEPER_GOLDEN") == "write":

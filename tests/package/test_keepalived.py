@@ -16,8 +16,8 @@ from support.package.debian_builds import drop_in_of, package_of
 from support.package.debian_disk import disk_with
 from support.package.debian_vm import TEST_SECONDS, DebianVm
 from support.package.installed_director import installed_director, set_up_machine, who
-from support.pair.joined_pair import FIRST_CONFIGURATION, VIP
-from support.versions import LAST_RELEASE
+from support.pair.joined_pair import VIP
+from support.versions import LAST_RELEASE, released_first_configuration
 
 pytestmark = [
     pytest.mark.package,
@@ -181,7 +181,7 @@ def test_the_manual_upgrades_a_released_pair_that_then_reboots_under_traffic(pac
             for file in (drop_in_of(old), package, drop_in_of(package)):
                 machine.copy(file, "/root")
             machine.run(f"apt-get install -y /root/{drop_in_of(old).name}")
-            machine.write({FILE: FIRST_CONFIGURATION})
+            machine.write({FILE: released_first_configuration()})
             machine.run("systemctl start keepalived")
 
         def install(machine):

@@ -18,7 +18,7 @@ from support.package.debian_vm import TEST_SECONDS, DebianVm
 from support.package.installed_director import installed_director, set_up_machine, who
 from support.package.vm_pair import SERVICE, VISIT_INTERVAL, is_master, site, visitors
 from support.pair.joined_pair import FIRST_CONFIGURATION, SERVERS, STATE_SYNC
-from support.versions import LAST_RELEASE
+from support.versions import LAST_RELEASE, released_first_configuration
 
 pytestmark = [
     pytest.mark.package,
@@ -66,12 +66,12 @@ def pair(disk):
 
 
 @contextlib.contextmanager
-def joined(disk):
+def joined(disk, first=FIRST_CONFIGURATION):
     """Yield the network with its client, and both machines, set up and not started."""
     with installed_director(disk, site(1)) as network, DebianVm(disk, beside=network.vm) as two:
         one = network.vm
         set_up_machine(two, site(2))
-        text = f"{FIRST_CONFIGURATION}{INCLUDE}\n{STATE_SYNC}"
+        text = f"{first}{INCLUDE}\n{STATE_SYNC}"
         one.write({"/etc/lvskeeper/lvskeeper.conf": text})
         one.run(f"cd /root; {commands(ON_ONE)}")
         packed = one.run("tar -cz -C /root/lvskeeper-pair lb2 | base64")
@@ -237,7 +237,8 @@ def test_an_upgrade_from_the_last_release_and_the_way_back_lose_no_connection(
     release_package, release
 ):
     packages = {"NEW": release_package, "OLD": package_of(LAST_RELEASE, release)}
-    with joined(disk_with(packages["OLD"], release, PREPARATION)) as (network, *machines):
+    disk = disk_with(packages["OLD"], release, PREPARATION)
+    with joined(disk, released_first_configuration()) as (network, *machines):
         files = {f"/root/lvskeeper_{name}.deb": it.read_bytes() for name, it in packages.items()}
         on_both(machines, lambda machine: machine.write(files))
         on_both(machines, start)

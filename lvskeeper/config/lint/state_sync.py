@@ -139,8 +139,8 @@ def _pools(built: Built, host: Host | None) -> Iterator[Diagnostic]:
             f"'{pool.name}', because no vrrp_instance moves it to the peer"
         )
         hint = (
-            "Move the addresses to virtual_ipaddress_excluded of the instance with the VIPs, and "
-            "set no device here. Ignore this if a route to the addresses moves."
+            "Set no device here, and let nothing else add them: then they follow the instance with "
+            "the VIPs. Ignore this if a route to the addresses moves."
         )
         yield warning(Code.STATE_SYNC_LOSES, at.span(1), message, hint)
 

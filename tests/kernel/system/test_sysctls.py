@@ -8,11 +8,9 @@ from support.networks.fullnat_net import empty_namespace
 
 from lvskeeper.core.ipvs.types import Family
 from lvskeeper.kernel.system.sysctls import (
-    CONNTRACK_MINIMUM,
     Requirement,
     State,
     ensure,
-    recommended_for_fullnat,
     required_for_fullnat,
     strict_filter,
 )
@@ -25,11 +23,6 @@ def test_requirements_follow_the_families() -> None:
     conntrack = "net/ipv4/vs/conntrack"
     v4, v6 = "net/ipv4/ip_forward", "net/ipv6/conf/all/forwarding"
     assert names == [[], [conntrack, v4], [conntrack, v6], [conntrack, v4, v6]]
-
-
-def test_the_conntrack_table_is_wanted_as_large_as_the_pools_or_a_small_default() -> None:
-    sizes = [recommended_for_fullnat(wanted)[-1].wanted for wanted in (1, 3 * CONNTRACK_MINIMUM)]
-    assert sizes == [1, 65536]
 
 
 @pytest.mark.parametrize(
@@ -100,4 +93,3 @@ def test_what_a_namespace_may_not_set_is_a_finding() -> None:
         (finding,) = ensure([limit], set_allowed=True)
     assert finding.state is State.FAILED
     assert "cannot be set to 2147483647" in str(finding)
-    assert len(recommended_for_fullnat()) == 2

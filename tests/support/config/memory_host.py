@@ -21,6 +21,7 @@ class MemoryHost:
         self, interfaces: Collection[str], broken: Mapping[str, str], speed: int = 0
     ) -> None:
         self.for_user = True
+        self.patched = False
         self.known = interfaces
         self.broken = broken
         self.speed = speed
@@ -65,6 +66,9 @@ class MemoryHost:
 
     def ipvs_sysctl(self, name: str) -> int | None:
         return self.sysctls.get(name)
+
+    def is_patched(self) -> bool:
+        return self.patched
 
     def start_problem(self, argv: Sequence[str], _who: object, **_: bool) -> Unstartable | None:
         if not self.broken.get(argv[0], "").endswith("does not exist"):

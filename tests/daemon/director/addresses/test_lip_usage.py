@@ -1,6 +1,7 @@
 """The watch over pools, with a kernel's IPVS in memory and real connection tracking."""
 
 import asyncio
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,7 +16,8 @@ from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import FORK_V2, MAINLINE, Traits
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, SyncState
 from lvskeeper.core.ipvs.types import DestKey, Entry, Family, Forward, Protocol, ServiceKey
-from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor, wanted_entries
+from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor
+from lvskeeper.daemon.director.base.conntrack_size import wanted_entries
 from lvskeeper.daemon.director.base.desired_ipvs import entries, local_pools, make_pool
 from lvskeeper.daemon.director.base.lip_demand import places_of, rooms_of
 from lvskeeper.daemon.planning.notes import notes
@@ -75,6 +77,7 @@ class Site:
         self.watch = LipUsageMonitor(director_for(self.events.append))
 
     def look(self, **active: int) -> list[Event]:
+        self.watch._counted_at = 0.0  # so that the next count of the ports is due
         # The kernel in memory gives every destination eight that are inactive, in each service.
         self.kernel.active = {FIRST: active["first"], SECOND: active["second"]}
         self.events.clear()
@@ -83,6 +86,18 @@ class Site:
         asyncio.run(self.watch.close())  # the next look opens it again
         # conntrack does not know the connections of a kernel in memory.
         return [event for event in self.events if not isinstance(event, events.ConntrackLost)]
+
+
+def hold_ports(ports: range, server: DestKey = FIRST, lips=LIPS) -> None:
+    """Let conntrack have connections to *server* from these *ports* of each LIP."""
+    lines = (
+        f"-I -p tcp -s 192.0.2.{lip[-1]} -d 198.51.100.{server.address[-1]} --sport {port} "
+        f"--dport 80 --src-nat {format_address(lip)} --dst-nat {format_address(server.address)} "
+        "--state ESTABLISHED -t 900\n"
+        for lip in lips
+        for port in ports
+    )
+    subprocess.run(["conntrack", "-R", "-"], input="".join(lines), text=True, check=True)
 
 
 @pytest.fixture
@@ -97,7 +112,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.usefixtures
 def test_untracked_connections_are_reported_once() -> None:
     site = Site(spec(virtual(80)))
     site.look(first=600, second=10)
-    assert site.events == [events.ConntrackLost(0, 600 + 10 + 2 * 8)]
+    assert site.events == [events.ConntrackLost(0, 600 + 10)]
     site.look(first=600, second=10)
     assert site.events == []
 
@@ -114,27 +129,38 @@ def test_connections_that_a_peer_has_sent_do_not_count_as_lost() -> None:
     assert site.events == []
 
 
-def test_the_loads_of_all_services_of_a_pool_count_together() -> None:
+def test_the_ports_of_all_services_of_a_pool_count_together() -> None:
     site = Site(spec(virtual(80), virtual(443)))
+    hold_ports(range(5000, 5600))
+    assert site.look(first=300, second=10) == []
 
-    assert site.look(first=600, second=10) == []
-    found = site.look(first=792, second=10)
+    hold_ports(range(5600, 5880), lips=LIPS[:1])
+    nearly = events.PoolNearlyFull("lips", "tcp 10.0.0.1:80", 880 + 600, 2000, "88%")
+    assert site.look(first=740, second=10) == [nearly]
+    assert site.look(first=740, second=10) == []
 
-    nearly = events.PoolNearlyFull("lips", "tcp 10.0.0.1:80", 2 * 800, 2000, "88%")
-    assert found == [nearly]
-    assert site.look(first=792, second=10) == []
-    relieved = events.PoolRelieved(
-        "lips", "nearly full", "tcp 10.0.0.1:80", 2 * 108, 2000, "14%", 0
-    )
-    assert site.look(first=100, second=10) == [relieved]
+    run("conntrack -F")
+    hold_ports(range(5000, 5140))
+    relieved = events.PoolRelieved("lips", "nearly full", "tcp 10.0.0.1:80", 280, 2000, "14%", 0)
+    assert site.look(first=140, second=10) == [relieved]
+
+
+def test_connections_that_ipvs_keeps_without_a_port_do_not_count() -> None:
+    site = Site(spec(virtual(80)))
+    hold_ports(range(5000, 5150))
+    assert site.look(first=2400, second=0) == []
+    (use,) = site.watch._exhaustion.snapshot.pools
+    assert (use.connections, use.worst.share) == (300, 0.15)
 
 
 def test_ranges_of_their_own_are_judged_apart() -> None:
     site = Site(spec(virtual(80), virtual(443, ports=(6000, 6999))))
+    hold_ports(range(5500, 6500))
+    hold_ports(range(5000, 5010), SECOND)
 
-    assert site.look(first=792, second=10) == []
+    assert site.look(first=1000, second=10) == []
     (use,) = site.watch._exhaustion.snapshot.pools
-    assert (use.connections, use.state) == (2 * 818, State.ROOMY)
+    assert (use.connections, use.worst.share, use.state) == (2020, 0.5, State.ROOMY)
 
 
 def test_the_snapshot_has_connection_tracking() -> None:
@@ -175,6 +201,7 @@ def test_a_kernel_with_fullnat_is_judged_by_its_local_addresses() -> None:
 
 def test_a_removed_virtual_server_ends_the_alarm() -> None:
     site = Site(spec(virtual(80)))
+    hold_ports(range(5000, 5950))
     assert len(site.look(first=1900, second=0)) == 1
     site.spec = spec()
     (relieved,) = site.look(first=1900, second=0)
@@ -189,7 +216,8 @@ def test_rooms_of_a_configuration() -> None:
         Room("lips", Family.INET, 5000, 5999, 2, 2),
     ]
     assert 2 * 2 * (64512 + 1000) >= wanted_entries(both) > 0
-    assert wanted_entries(spec()) == 0
+    with_nat = spec(virtual(80), virtual(81, forward=Forward.NAT))
+    assert wanted_entries(with_nat) > wanted_entries(spec(virtual(80))) == 4000
 
 
 def test_a_service_of_all_ports_has_no_room_to_be_judged() -> None:
@@ -203,13 +231,15 @@ def test_a_plan_notes_what_pools_can_carry_and_what_connection_tracking_cannot(
     limit = tmp_path / "net" / "netfilter" / "nf_conntrack_max"
     limit.parent.mkdir(parents=True)
     limit.write_text("3000")
+    assert len(notes(spec(virtual(80)), native=False, moving=LIPS, root=tmp_path)) == 1
+    limit.chmod(0o444)  # as in a container
     here = spec(virtual(80))
     room = (
         "pool lips has room for 2000 connections to each real server, and 4000 to all 2 "
         "(2 local addresses x 1000 ports, 5000-5999)"
     )
     below = (
-        "net.netfilter.nf_conntrack_max is 3000, below the 4000 connections that the pools can "
+        "net.netfilter.nf_conntrack_max will be 3000, below the 4000 connections that the pools can "
         "carry; 4000 fits into the memory of this machine"
     )
     away = (

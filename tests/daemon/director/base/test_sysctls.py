@@ -2,6 +2,7 @@
 
 import os
 import time
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -13,6 +14,7 @@ from lvskeeper.core.ipvs.dialect import FORK_V2, FORK_V3, MAINLINE, Traits
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.types import Family, Forward, Protocol, ServiceKey
 from lvskeeper.core.sync.spec import StateSyncSpec
+from lvskeeper.daemon.director.base import conntrack_size
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
@@ -22,9 +24,11 @@ from lvskeeper.daemon.specs.director import (
     SynProxySpec,
     VirtualServerSpec,
 )
+from lvskeeper.kernel.system.sysctl_files import written_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import fullnat as fullnat_events
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.units import parse_address
 
 KEY = ServiceKey(Family.INET, Protocol.TCP, parse_address("198.51.100.1"), 80)
@@ -225,18 +229,61 @@ def test_a_sysctl_that_may_not_be_set_is_reported_once(tmp_path: Path) -> None:
     assert tree.apply(spec) == [wrong]
 
 
-def test_a_conntrack_table_that_is_too_small_is_reported_with_its_size(tmp_path: Path) -> None:
+LIMIT, BUCKETS = "netfilter/nf_conntrack_max", "netfilter/nf_conntrack_buckets"
+
+
+def small_table(tmp_path: Path, limit: int = 8192) -> Tree:
     tree = Tree(tmp_path)
+    tree.write(LIMIT, limit)
+    tree.write(BUCKETS, 8192)
+    return tree
 
-    tree.keeper.apply(SPEC, MAINLINE, 400_000)
-    assert tree.reported() == [], "doctor accepts a default table too"
-    (tmp_path / "net/netfilter/nf_conntrack_max").write_text("8192\n")
-    tree.keeper.apply(SPEC, MAINLINE, 400_000)
 
-    (wrong,) = tree.reported()
-    assert isinstance(wrong, events.SysctlWrong)
-    assert (wrong.sysctl, wrong.wanted) == ("net.netfilter.nf_conntrack_max", "65536")
-    assert tree.read("netfilter/nf_conntrack_max") == 8192
+@pytest.mark.parametrize(
+    ("spec", "limit", "sizes"),
+    [
+        (SPEC, 8192, (400_000, 100_000)),
+        (replace(SPEC, virtual_servers=(NAT,), state_sync=StateSyncSpec()), 1, (400_000, 100_000)),
+        (replace(SPEC, virtual_servers=(NAT,)), 8192, (8192, 8192)),
+        (SPEC, 500_000, (500_000, 8192)),
+        (SPEC, 0, (0, 8192)),
+    ],
+    ids=["FULLNAT", "copies of NAT", "no conntrack", "larger", "no limit"],
+)
+def test_the_conntrack_table_is_raised_and_never_lowered(tmp_path, spec, limit, sizes) -> None:
+    tree = small_table(tmp_path, limit)
+    tree.keeper.apply(spec, MAINLINE, 400_000)
+    assert (tree.read(LIMIT), tree.read(BUCKETS)) == sizes
+    assert ProblemKind.CONNTRACK_SMALL not in [it.known_kind for it in tree.keeper.problems()]
+
+
+def test_a_size_that_is_set_later_stays_and_is_a_problem_if_it_is_small(tmp_path) -> None:
+    tree = small_table(tmp_path)
+    tree.keeper.apply(SPEC, MAINLINE, 400_000)
+    tree.reported()
+    for limit, logged in ((65536, []), (8192, [(8192, 400_000)]), (8192, [])):
+        tree.write(LIMIT, limit)
+        tree.keeper.check(SPEC, MAINLINE, 400_000)
+        assert tree.read(LIMIT) == limit
+        assert tree.reported() == [fullnat_events.ConntrackSmall(*it) for it in logged]
+    (problem,) = tree.keeper.problems()
+    assert "sysctl -w net.netfilter.nf_conntrack_max=400000" in problem.hint
+
+
+def test_a_written_size_takes_the_place_of_the_computed_one(tmp_path, monkeypatch) -> None:
+    (tmp_path / "etc").mkdir()
+    (tmp_path / "etc/sysctl.conf").write_text("net.netfilter.nf_conntrack_max = 100000\n")
+    monkeypatch.setattr(conntrack_size, "written_number", partial(written_number, root=tmp_path))
+    tree = small_table(tmp_path)
+    tree.keeper.apply(SPEC, MAINLINE, 400_000)
+    assert tree.read(LIMIT) == 100_000
+
+
+def test_a_small_table_that_may_not_be_raised_is_a_problem_from_the_start(tmp_path) -> None:
+    tree = small_table(tmp_path)
+    tree.keeper.apply(replace(SPEC, manage_sysctls=False), MAINLINE, 400_000)
+    assert tree.read(LIMIT) == 8192
+    assert [it.known_kind for it in tree.keeper.problems()] == [ProblemKind.CONNTRACK_SMALL]
 
 
 def test_what_is_asked_for_is_written_and_read_back(tmp_path: Path) -> None:
