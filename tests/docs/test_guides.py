@@ -30,7 +30,7 @@ NO_KEYWORDS = {
     "arp_announce", "arp_ignore", "rp_filter", "nf_conntrack_max", "rule_files", "job_name",
     "be_liberal", "ignore_invalid_rst", "close_wait", "max_retrans", "ip_vs_ftp",
     "nf_conntrack_events", "nf_conntrack_tcp_timeout_time_wait", "drain_options", "scrape_interval",
-    "extern_learn", "timeout_max_retrans", "timeout_unacknowledged",
+    "time_wait", "extern_learn", "timeout_max_retrans", "timeout_unacknowledged",
     "proxy_protocol_networks", "real_ip_header", "set_real_ip_from", "changed_files",
     "postscreen_upstream_proxy_protocol", "smtpd_upstream_proxy_protocol",
     "pg_is_in_recovery", "read_only", "is_replica", "silent_for",

@@ -142,7 +142,9 @@ def test_a_link_that_carries_vips_is_reported() -> None:
 
 def test_a_pool_that_stays_with_its_node_is_reported() -> None:
     text = block(LINK + PEER) + instance("A", "10.9.0.10") + SERVED
-    assert diagnose(text) == [(Code.STATE_SYNC_LOSES, "lips")]
+    static = "static_ipaddress {\n10.9.0.11 dev eth0\n}\n"
+    assert diagnose(text + static) == [(Code.STATE_SYNC_LOSES, "lips")]
+    assert diagnose(text) == [], "the other LIP follows the instance"
 
 
 def test_a_pool_that_moves_with_the_vips_is_fine() -> None:

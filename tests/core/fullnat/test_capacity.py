@@ -33,7 +33,8 @@ CALM = ConntrackStats(300_000, 1_000_000)
 
 
 def load(connections: int, place: Place = PLACE, lips: int = 4) -> Load:
-    return Load(place, lips, connections)
+    established = connections if place.protocol is Protocol.TCP else 0
+    return Load(place, lips, connections, established=established)
 
 
 def fullness(turns: list[Turn]) -> list[PoolTurned | ConntrackTurned]:

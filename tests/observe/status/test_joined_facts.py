@@ -3,9 +3,10 @@
 import pytest
 from msgspec.structs import replace
 from support.observe import problem_cases as made
-from support.observe.problem_cases import after, cases
+from support.observe.problem_cases import after, cases, with_director
 
 from lvskeeper.core.health.spec import Phase
+from lvskeeper.observe.problem_kinds import Cost
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.explain_vrrp import explain_instance
 from lvskeeper.observe.status.problem_list import list_problems
@@ -95,3 +96,18 @@ def test_no_listener_gets_the_output_of_a_script_that_has_succeeded():
         notify_runs=(NotifyRunView("notify_master", "exit status 0", 1.0, "hunter2"),),
     )
     assert "hunter2" not in repr(public(snapshot))
+
+
+@pytest.mark.parametrize("kind", [Kind.CONNTRACK_FULL, Kind.PORTS_RUN_OUT])
+def test_a_lack_of_entries_or_ports_is_an_outage_once_clients_are_dropped(kind):
+    def cost(snapshot):
+        (problem,) = (it for it in list_problems(snapshot) if it.kind is kind)
+        return problem.cost
+
+    snapshot = cases()[kind]
+    near, full = (
+        tuple(replace(pool, state=state) for pool in snapshot.director.pools)
+        for state in ("nearly full", "exhausted")
+    )
+    assert cost(with_director(snapshot, pools=near)) is Cost.RISK
+    assert cost(with_director(snapshot, pools=full, conntrack_drops=True)) is Cost.OUTAGE

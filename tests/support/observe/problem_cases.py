@@ -224,6 +224,7 @@ def cases():
         Kind.CHECKS_LATE: with_director(master, checks_late=9.0),
         Kind.PORTS_RUN_OUT: with_director(master, pools=(pool,)),
         Kind.CONNTRACK_FULL: with_director(master, conntrack_entries=9, conntrack_limit=10),
+        Kind.CONNTRACK_SMALL: with_director(master, refusals=refusal(Kind.CONNTRACK_SMALL)),
         Kind.SYNC_CUTS: with_director(master, state_sync=sync),
         Kind.KERNEL_REFUSES: with_director(master, refusals=refusal(Kind.KERNEL_REFUSES)),
         Kind.FEATURE_FAILS: with_director(

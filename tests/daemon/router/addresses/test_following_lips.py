@@ -15,7 +15,8 @@ OWN = "192.0.2.2/24 eth0", "198.51.100.2/24 eth1"
 def spec_of(lines="", lip=LIP):
     vip, server = ("2001:db8::10", "fd00::1") if ":" in lip else ("192.0.2.10", "10.0.0.1")
     text = (
-        f"vrrp_instance a {{\ninterface eth0\nvirtual_router_id 1\nvirtual_ipaddress {{\n{vip}\n}}\n"
+        f"vrrp_instance a {{\ninterface eth0\nvirtual_router_id 1\n"
+        f"virtual_ipaddress {{\n{vip}\n}}\n"
         f"{lines}\n}}\nlocal_address_group lips {{\n{lip}\n}}\nvirtual_server {vip} 80 {{\n"
         f"protocol TCP\nlb_kind FNAT\nladdr_group_name lips\nreal_server {server} 80 {{\n}}\n}}\n"
     )
