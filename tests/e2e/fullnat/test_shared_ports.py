@@ -1,118 +1,37 @@
 """Two services lead to one port of a real server, and a client uses one port for both."""
 
-import contextlib
 import itertools
-import socket
 import time
-from typing import NamedTuple
 
 import pytest
 from support.kernel.toa import NEEDS_PROGRAMS
-from support.networks.site_of_clients import (
-    BACK,
-    FAMILIES,
-    FRONT,
-    KINDS,
-    LIPS,
-    OUTSIDE,
-    Site,
-    address,
-)
-from support.traffic.scripted_servers import CLOSE, RESET, ScriptedServers, talk
+from support.networks.shared_site import FIRST, PORTS, SECOND, VIPS, SharedSite, variants
+from support.networks.site_of_clients import BACK, FRONT, OUTSIDE
+from support.traffic.scripted_servers import CLOSE, RESET, talk
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
-from lvskeeper.lab.netns import inside
 
 pytestmark = [
     pytest.mark.root,
     pytest.mark.ipvs,
     pytest.mark.long,
-    pytest.mark.timeout(900),
     NEEDS_PROGRAMS,
 ]
 
-FIRST, SECOND, SERVER = 1, 2, 21
-VIPS = 100, 101
-ANSWER_TIMEOUT = 8.0
-FIN_TIMEOUT = UDP_TIMEOUT = 30
-SILENCE = FIN_TIMEOUT + 15
-"""Seconds; longer than IPVS keeps a connection after a FIN, a reset or a datagram."""
-PORTS = itertools.count(20000)
+
+def witness(site, number, variant):
+    """Return whether IPVS still has a connection that falls silent now, with TCP after a FIN."""
+    sock = site.connect(variant, VIPS[0], port := next(PORTS))
+    if variant.protocol == "TCP":
+        assert talk(sock, CLOSE) == "closed"
+    return lambda: f" {port:04X} " in site.entries(number)
 
 
-class Variant(NamedTuple):
-    protocol: str
-    keyword: str
-    port: int
-    family: int
-
-    @property
-    def server(self):
-        return address(BACK, self.family, SERVER)
-
-
-def variants(*keywords):
-    kinds = [("UDP", ""), *(("TCP", keyword) for keyword in ("", *keywords))]
-    return [
-        Variant(*kind, port, family) for port, kind in enumerate(kinds, 8000) for family in FAMILIES
-    ]
-
-
-class SharedSite(Site):
-    """Each variant has two VIPs before one server. The file names its LIPs once."""
-
-    def __init__(self, folder, directors, services):
-        super().__init__(folder, directors, [SERVER], services)
-        self.scripted, self.sockets, self.vips = ScriptedServers(), contextlib.ExitStack(), VIPS
-
-    def _text(self, number):
-        lips = [address(BACK, family, it) for family in FAMILIES for it in LIPS]
-        text = f"global_defs {{\nlvs_timeouts tcpfin {FIN_TIMEOUT} udp {UDP_TIMEOUT}\n}}\n"
-        text += "local_address_group lips {\n" + "\n".join(lips) + "\n}\n"
-        text += "vrrp_sync_group all {\ngroup {\nv4\nv6\n}\n}\n"
-        if len(self.daemons) > 1:
-            own, peer = (address(BACK, 4, it) for it in (number, FIRST + SECOND - number))
-            text += f"state_sync {{\ninterface {BACK}\naddress {own}\npeer {peer}\n}}\n"
-        for family in FAMILIES:
-            vips = "\n".join(address(FRONT, family, it) for it in VIPS)
-            text += (
-                f"vrrp_instance v{family} {{\nversion 3\ninterface {FRONT}\nvirtual_router_id 51\n"
-                f"priority {250 - 50 * number}\nvirtual_ipaddress {{\n{vips}\n}}\n}}\n"
-            )
-        for it, vip in itertools.product(self.services, self.vips):
-            text += (
-                f"virtual_server {address(FRONT, it.family, vip)} {it.port} {{\nlb_algo rr\n"
-                f"protocol {it.protocol}\nlb_kind FNAT\nladdr_group_name lips\n{it.keyword}\n"
-                f"real_server {it.server} {it.port} {{\n}}\n}}\n"
-            )
-        return text
-
-    @contextlib.contextmanager
-    def _serving(self):
-        for it in self.services:
-            self.scripted.listen(self.hosts[SERVER], it.server, it.port, KINDS[it.protocol])
-        with self.scripted, self.sockets:
-            yield
-
-    def connect(self, variant, vip, port, client=OUTSIDE):
-        kind = FAMILIES[variant.family], KINDS[variant.protocol]
-        sock = inside(self.hosts[client].name, lambda: socket.socket(*kind))
-        self.sockets.enter_context(sock).settimeout(ANSWER_TIMEOUT)
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind((address(FRONT, variant.family, client), port))
-        sock.connect((address(FRONT, variant.family, vip), variant.port))
-        assert talk(sock) == variant.server
-        return sock
-
-    def crossed(self, variant, client=OUTSIDE):
-        """Return an older and a newer connection from one port."""
-        port = next(PORTS)
-        return [self.connect(variant, vip, port, client) for vip in VIPS]
-
-    def established(self, number):
-        listing = self.hosts[number].run(["cat", "/proc/net/ip_vs_conn"]).stdout
-        return listing.count("ESTABLISHED")
+def keep_silent(site, number, variant):
+    """Wait until IPVS would have forgotten each connection that it takes for closed."""
+    is_known = witness(site, number, variant)
+    wait_until(lambda: not is_known(), pause=2)
 
 
 def failing(connections):
@@ -121,9 +40,9 @@ def failing(connections):
     return {case: answer for case, answer in answers.items() if answer != case[0].server}
 
 
-def end(variant, sock, how):
-    if how is RESET and variant.keyword == "syn_proxy":
-        sock.send(how)  # the kernel's proxy gives the reset a wrong sequence number
+def end(sock, how, *, is_proxied):
+    if how is RESET and is_proxied:
+        sock.send(how)  # the kernel's SYN proxy gives the reset a wrong sequence number
     elif how is not None:
         assert talk(sock, how) == {CLOSE: "closed", RESET: "ConnectionResetError"}[how]
     sock.close()
@@ -135,7 +54,7 @@ def survivors(site, services):
     for variant in (it for it in services if it.protocol == "TCP"):
         for ending, how in itertools.product((0, 1), (CLOSE, RESET, None)):
             both = site.crossed(variant)
-            end(variant, both[ending], how)
+            end(both[ending], how, is_proxied=variant.keyword == "syn_proxy")
             left[variant, ending, how] = both[1 - ending]
     return left
 
@@ -159,9 +78,9 @@ def test_both_connections_work_and_the_end_of_one_spares_the_other(tmp_path, key
             assert Client(site.daemons[FIRST].run_dir).snapshot().director.fast_path["forwarded"]
 
         left = survivors(site, services)
-        time.sleep(SILENCE)
+        keep_silent(site, FIRST, services[2])
         still_open = len(left) + sum(variant.protocol == "TCP" for variant, *_ in both)
-        assert site.established(FIRST) == still_open
+        assert site.entries(FIRST).count("ESTABLISHED") == still_open
         assert failing(left) == {}
         assert site.problems(FIRST) == []
         assert not site.daemons[FIRST].events("ruleset_repaired")
@@ -176,16 +95,17 @@ def test_a_stream_lasts_without_its_client_and_a_removed_service_does_no_harm(tm
             assert talk(older) == variant.server
             sender = site.scripted.datagram_sockets[variant.server, variant.port]
             streams.append((sender, site.scripted.last_peer, older))
-        for _ in range(SILENCE):
+        is_known = witness(site, FIRST, services[0])
+        while is_known():
             for sender, lip, client in streams:
                 sender.sendto(b"more", lip)
                 assert client.recv(9) == b"more"
             time.sleep(1)
+        assert all(sender.sendto(b"last", lip) and sock.recv(9) for sender, lip, sock in streams)
 
         older = {(variant,): site.crossed(variant)[0] for variant in services}
-        daemon, site.vips = site.daemons[FIRST], VIPS[:1]
-        daemon.file.write_text(site._text(FIRST))
-        daemon.wait_for("reload_applied", since=daemon.reload())
+        site.vips = VIPS[:1]
+        site.reload(FIRST)
         assert failing(older) == {}
 
 
@@ -222,6 +142,6 @@ def test_both_connections_survive_a_fail_over_and_spare_each_other_after_it(tmp_
             copy = both.pop((variant, how))
             newer[variant, how] = site.connect(variant, VIPS[1], copy.getsockname()[1])
             assert talk(copy) == variant.server
-            end(variant, copy, how)
-        time.sleep(SILENCE)
+            end(copy, how, is_proxied=True)  # beside `syn_proxy`, each copy passes that proxy
+        keep_silent(site, SECOND, streams[0])
         assert failing(newer | {case: both[case] for case in both if case[0] in streams}) == {}
