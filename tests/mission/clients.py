@@ -7,9 +7,11 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from pathlib import Path
 
 from mission.site import ANSWER_TIMEOUT, NTP, SECOND_VIP, SERVERS, VIP, Site, connect
 from support.traffic.scripted_servers import ASK, CLOSE, PAGE, RESET, WEB, talk
+from support.waiting import wait_until
 
 from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.kernel.conntrack.table_size import entry_limit
@@ -19,7 +21,7 @@ GIVE_UP = 5
 """Failed short connections after which the rest would only take time."""
 HELD, MEETINGS = 300, 30
 """The proxy's open connections, and how often it uses one's port for the other VIP."""
-SILENCE = 130
+SILENCE_LIMIT = 200
 """Seconds; IPVS keeps a connection for 120 s after a FIN."""
 TIME_CLIENTS = 3000
 """More than two LIPs have low ports toward two servers."""
@@ -70,9 +72,17 @@ def busy_proxy(site):
     for number, (older, _) in enumerate(met):
         talk(older, (CLOSE, RESET)[number % 2])
         older.close()
-    time.sleep(SILENCE)
+    _keep_silent(site)
     wrong = _wrong_answers([*others, *(newer for _, newer in met)])
     return f"after the end of others and a silence: {wrong}" if wrong else ""
+
+
+def _keep_silent(site):
+    """Wait until IPVS has forgotten a connection that its server closes now."""
+    with site.as_client(lambda: connect(VIP, "192.0.2.102")) as witness:
+        talk(witness, CLOSE)
+        listed, client = Path("/proc/net/ip_vs_conn"), socket.inet_aton("192.0.2.102").hex().upper()
+        wait_until(lambda: client not in listed.read_text(), limit=SILENCE_LIMIT, pause=65)
 
 
 def _wrong_answers(sockets):
@@ -135,9 +145,9 @@ def _with_late_copy(site, host):
                 stream.read(TRANSFER)
         else:
             sock.sendall(bytes(TRANSFER))
-        for _ in range(2):  # the first copy may meet data that is still on its way
-            tap.send(_with_checksum(frame))
-            time.sleep(1)
+        if (answer := talk(sock)) != server:  # after it, nothing is on its way
+            return answer
+        tap.send(_with_checksum(frame))
         return talk(sock)
 
 

@@ -7,7 +7,8 @@ import sys
 import pytest
 from support.paths import ROOT, TESTS
 
-pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(3600)]
+TEST_SECONDS = 3600
+pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(TEST_SECONDS)]
 
 FAULTY_RELEASE = "6a7ab1d3"
 
