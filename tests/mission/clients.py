@@ -25,7 +25,7 @@ SILENCE_LIMIT = 200
 """Seconds; IPVS keeps a connection for 120 s after a FIN."""
 TIME_CLIENTS = 3000
 """More than two LIPs have low ports toward two servers."""
-TRANSFER = 3_000_000
+TRANSFER = 10_000_000
 """Bytes; far more than a window."""
 IMPAIRED = "netem delay 5ms 3ms reorder 25% duplicate 10%"
 
@@ -33,9 +33,10 @@ IMPAIRED = "netem delay 5ms 3ms reorder 25% duplicate 10%"
 def short_connections(site, count):
     def work():
         failed = 0
-        for _ in range(count):
+        for number in range(count):
             try:
-                with connect(VIP, "192.0.2.100") as sock:
+                # One client would reuse its ports, and so the entries.
+                with connect(VIP, f"10.9.100.{number % 200 + 1}") as sock:
                     failed += talk(sock, WEB).encode() != PAGE
             except OSError:
                 failed += 1
