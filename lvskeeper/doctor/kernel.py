@@ -294,7 +294,7 @@ def conntrack(needs: Needs, root: Path = ROOT) -> Iterator[Finding]:
             "conntrack", f"{text}; the services may need {needs.connections}",
             sysctl_command({name: needs.connections}),
         )  # fmt: skip
-        yield found.about(ProblemKind.CONNTRACK_SMALL, "")
+        yield found.about(ProblemKind.CONNTRACK_SMALL, "conntrack")
     else:
         # Two local addresses and three real servers already have more ports than a default table.
         rate = f"enough for {limit // TIME_WAIT_TIMEOUT} short ones a second"

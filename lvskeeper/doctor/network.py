@@ -149,7 +149,8 @@ def ways(needs: Needs, network: Network) -> Iterator[Finding]:
             "LIPs",
             f"{format_address(away[0])}{more} on no interface: the real servers need a route there "
             "through this director",
-            "(set the interface in local_address_group, or add that route on the real servers)",
+            "(add that route, or list the LIPs in virtual_ipaddress_excluded; without VRRP, set "
+            "their interface in local_address_group)",
         )
     outgoing = ways_out(needs.servers)
     unreached = [server for server, index in outgoing.items() if not index]

@@ -23,7 +23,7 @@ lazy from lvskeeper.daemon.compile.local_host import LocalHost
 lazy from lvskeeper.daemon.compile.service import Service
 lazy from lvskeeper.daemon.ipc.channel import Loaded
 lazy from lvskeeper.daemon.ipc.requests import NOTHING
-lazy from lvskeeper.daemon.router.addresses.following_lips import read_addresses, with_lips
+lazy from lvskeeper.daemon.router.addresses.following_lips import find_lips
 lazy from lvskeeper.daemon.specs.bfd import BfdSpec
 lazy from lvskeeper.daemon.specs.director import DirectorSpec
 lazy from lvskeeper.daemon.specs.director_message import read_director
@@ -154,8 +154,7 @@ def _needs(
     director = read_director(loaded.spec)
     router = None
     if loaded.router != NOTHING:
-        router = msgspec.json.decode(loaded.router, type=RouterSpec)
-        router = with_lips(router, read_addresses()) if router.lips else router
+        router = find_lips(msgspec.json.decode(loaded.router, type=RouterSpec), args.run_dir)
     bfd = None
     if loaded.bfd != NOTHING:
         bfd = msgspec.json.decode(loaded.bfd, type=BfdSpec)

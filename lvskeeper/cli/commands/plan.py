@@ -35,7 +35,7 @@ lazy from lvskeeper.daemon.rehearsal.files import nodes_of
 lazy from lvskeeper.daemon.rehearsal.rehearsal import Rehearsal
 lazy from lvskeeper.daemon.rehearsal.report import worse
 lazy from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
-lazy from lvskeeper.daemon.router.addresses.following_lips import read_addresses, with_lips
+lazy from lvskeeper.daemon.router.addresses.following_lips import find_lips
 lazy from lvskeeper.daemon.router.addresses.own_addresses import why_kept
 lazy from lvskeeper.daemon.specs.bfd import BfdSpec
 lazy from lvskeeper.daemon.specs.common import Namespaces
@@ -198,6 +198,7 @@ def _of_kernel(
     spec, router, namespaces, _ = specs
     if namespaces.daemon:
         enter_namespace(namespaces.daemon)
+    router = router and find_lips(router, run_dir)
     instances: Sequence[InstanceView] | None = None
     working = None
     with suppress(OperatorError):
@@ -207,7 +208,7 @@ def _of_kernel(
     changes: list[Change] = []
     remarks: list[str] = []
     if not is_idle(spec, run_dir):
-        configs = with_lips(router, read_addresses()).instances if router else ()
+        configs = router.instances if router else ()
         moving = {held.address for config in configs for held in config.addresses}
         with inside_ipvs_namespace(namespaces.ipvs):
             client = IpvsClient()

@@ -1,6 +1,6 @@
 """Finds the LIPs that the file does not place, and the VRRP instance with which each can move."""
 
-from lvskeeper.config.model.config import Config
+from lvskeeper.config.model.config import Config, family_of
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.units import Address, format_address
 
@@ -53,12 +53,16 @@ def split_advice(config: Config) -> str:
 def _instances_of_pools(config: Config, holders: dict[Address, str]) -> set[tuple[str, int, str]]:
     """Return each pool with the size of an address of its services, and that address's instance."""
     groups = {group.name: group for group in config.virtual_server_groups}
-    return {
-        (server.laddr_group_name, len(vip), holders[vip])
-        for server in config.served
-        if "FNAT" in server.methods and (not server.group or server.group in groups)
-        for member in server.members_in(groups)
-        if member.address
-        for vip in expand(member.address, member.count)
-        if vip in holders
-    }
+    found: set[tuple[str, int, str]] = set()
+    for server in config.served:
+        if "FNAT" not in server.methods or (server.group and server.group not in groups):
+            continue
+        for member in server.members_in(groups):
+            if member.fwmark:
+                # The file does not show its VIPs. That matters only if instances can move apart.
+                size = family_of(server, member)
+                vips = [vip for vip in holders if len(vip) == size and not config.may_split]
+            else:
+                vips = [*filter(holders.__contains__, expand(member.address, member.count))]
+            found.update((server.laddr_group_name, len(vip), holders[vip]) for vip in vips)
+    return found

@@ -28,6 +28,7 @@ from lvskeeper.config.model.vrrp_resolve import (
     used_names,
     weight_of,
 )
+from lvskeeper.config.values.numbers import expand
 from lvskeeper.core.vrrp.machine.timers import OWNER
 from lvskeeper.core.vrrp.spec import AnnounceSpec, FastFailover, GroupSpec, InstanceSpec, Start
 from lvskeeper.core.vrrp.states import State
@@ -96,6 +97,13 @@ def compile_router(
         static_policies=tuple(rule(entry, priorities) for entry in vrrp.static_rules),
         instances=tuple(compiler.instance(instance) for instance in vrrp.instances),
         lips=_lips(config),
+        fixed_lips=tuple(
+            (lip, entry.device)
+            for pool in config.local_address_groups
+            for entry in pool.addresses
+            if entry.device
+            for lip in expand(entry.address, entry.count)
+        ),
         groups=tuple(compiler.group(group) for group in vrrp.groups),
         scripts=tuple(tracking.scripts(vrrp, defaults)),
         checks=tuple(check for name, check in checks.items() if name in tracked_checks),

@@ -29,7 +29,7 @@ def notes(
     wanted = wanted_entries(spec)
     limit = None if native else limit_after_start(spec, wanted, root)
     if limit and limit < total:
-        advice = f"; {wanted} fits into the memory of this machine" if wanted > limit else ""
+        advice = f"; lvskeeper may not raise it to {wanted}" if wanted > limit else ""
         found.append(
             f"{dotted(LIMIT)} will be {limit}, below the {total} connections that the pools can "
             f"carry{advice}"

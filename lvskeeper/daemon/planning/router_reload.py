@@ -16,6 +16,7 @@ from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.core.vrrp.wire.validate import Rules
 from lvskeeper.daemon.planning.change import Change, Effect, Meaning, field_changes, other_changes
+from lvskeeper.daemon.router.addresses.following_lips import assume_lips
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, RouterSpec
 from lvskeeper.units import Address, format_address
 
@@ -44,7 +45,8 @@ _SETTINGS: Final[dict[str, Meaning]] = {
 _PARTS: Final = frozenset(
     {
         "instances", "groups", "scripts", "checks", "files", "processes", "static_addresses",
-        "static_routes", "static_policies", "bfd_sessions", "resources", "stop_time",
+        "static_routes", "static_policies", "bfd_sessions", "resources", "stop_time", "lips",
+        "fixed_lips",
     }
 )  # fmt: skip
 _SPEC: Final[dict[str, Meaning]] = {
@@ -106,6 +108,7 @@ def compare_router(old: RouterSpec | None, new: RouterSpec | None) -> list[Chang
     if old == new:
         return []
     before, after = old or RouterSpec(), new or RouterSpec()
+    before, after = assume_lips(before, after), assume_lips(after, before)
     found = [
         *_static(before, after),
         *_tracked("vrrp_script", before.scripts, after.scripts),

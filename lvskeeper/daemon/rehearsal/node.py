@@ -14,6 +14,7 @@ from lvskeeper.core.vrrp.tracking.priority import Status, Track, TrackId, TrackK
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.daemon.compile.links import units_of
 from lvskeeper.daemon.compile.router import compile_router, written_tracks
+from lvskeeper.daemon.router.addresses.following_lips import assume_lips
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.daemon.specs.router import GroupConfig, InstanceConfig, ResourceConfig, RouterSpec
 from lvskeeper.units import Address
@@ -35,7 +36,7 @@ class Node:
         self.name: Final = name
         self.config: Final = config
         self.origin: Final = origin or Origin()
-        self.spec: Final = compile_router(config) or RouterSpec()
+        self.spec: Final = assume_lips(compile_router(config) or RouterSpec())
         self.written: Final = written_tracks(config)
         """What each instance tracks according to the file, by its name."""
         self.groups: Final[dict[str, GroupConfig]] = {

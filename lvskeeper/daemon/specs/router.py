@@ -230,6 +230,8 @@ class RouterSpec(Struct, frozen=True):
     instances: tuple[InstanceConfig, ...] = ()
     lips: tuple[tuple[str, tuple[Address, ...]], ...] = ()
     """By instance: the LIPs that the file does not place, and that the router may add to it."""
+    fixed_lips: tuple[tuple[Address, str], ...] = ()
+    """The LIPs that the IPVS process adds, with their devices; a reload may let them follow."""
     groups: tuple[GroupConfig, ...] = ()
     scripts: tuple[TrackedScript, ...] = ()
     checks: tuple[TrackedCheck, ...] = ()

@@ -23,6 +23,7 @@ _KEYWORDS: Final = {
     ProblemKind.ADVERTS_MISSING: "adverts",
     ProblemKind.NOTIFY_FAILED: "notify",
     ProblemKind.LIPS_REFUSED: LIPS,
+    ProblemKind.CONNTRACK_SMALL: "conntrack",
     ProblemKind.ADVERTS_REJECTED: "rejected adverts",
     ProblemKind.ADVERTS_BLOCKED: "blocked adverts",
     ProblemKind.CHECK_CANNOT_RUN: "vrrp_check",

@@ -58,6 +58,12 @@ def test_a_lip_that_the_file_places_follows_nothing(text, lips):
     assert followed(text, lips) == {"10.0.0.201": "a"}
 
 
+def test_the_lips_of_a_mark_follow_unless_instances_can_move_apart():
+    text = instance("a", 1, "192.0.2.1") + service("fwmark")
+    assert followed(text) == BOTH
+    assert followed(text + instance("b", 2, "192.0.2.2")) == {}
+
+
 def test_without_an_instance_for_the_vip_nothing_follows():
     assert followed(service("192.0.2.1")) == {}
     assert followed(instance("a", 1, "192.0.2.2") + service("192.0.2.1")) == {}

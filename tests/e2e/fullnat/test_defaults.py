@@ -57,7 +57,7 @@ def test_connections_have_their_own_timeouts_through_a_reload_and_a_flush(tmp_pa
 
 
 def test_lips_move_with_the_vips_unless_the_machine_has_them(tmp_path):
-    own, late = address(BACK, 4, 210), "10.5.0.200"
+    first, own, late = address(BACK, 4, LIPS[0]), address(BACK, 4, 210), "10.5.0.200"
 
     def lips_of(number):
         shown = site.hosts[number].run(["ip", "-o", "address", "show", BACK]).stdout
@@ -66,6 +66,15 @@ def test_lips_move_with_the_vips_unless_the_machine_has_them(tmp_path):
     moving = {address(BACK, family, it) for family in (4, 6) for it in LIPS}
     with SharedSite(tmp_path, [FIRST, SECOND], SERVICES).running() as site:
         wait_until(lambda: (lips_of(FIRST), lips_of(SECOND)) == (moving, set()), pause=0.5)
+        for number, daemon in site.daemons.items():
+            assert "nothing to do" in site.command(number, "plan", str(daemon.file))
+
+        for number in site.daemons:  # to a device on each director, and back
+            site.reload(number, lambda text: text.replace(f"{first}\n", f"{first} {BACK}\n"))
+            wait_until(lambda number=number: first in lips_of(number), pause=0.5)
+            site.reload(number)
+        wait_until(lambda: (lips_of(FIRST), lips_of(SECOND)) == (moving, set()), pause=0.5)
+
         site.hosts[FIRST].ip(f"address add {own} dev {BACK}")
         site.reload(FIRST, lambda text: text.replace("lips {\n", f"lips {{\n{own}\n{late}\n"))
         assert lips_of(FIRST) == moving | {own}

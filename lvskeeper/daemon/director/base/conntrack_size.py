@@ -96,6 +96,6 @@ class ConntrackSize:
             command = sysctl_command({dotted(LIMIT): found.wanted})
             yield ProblemView.of(
                 ProblemKind.CONNTRACK_SMALL,
-                f"conntrack has room for only {found.limit} connections",
+                f"its table has room for only {found.limit} connections",
                 f"Run `{command}`, on the host if lvskeeper runs in a container or a namespace.",
             )

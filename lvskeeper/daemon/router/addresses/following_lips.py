@@ -1,12 +1,14 @@
 """Gives instances the LIPs that nothing else places, if they are in a connected network."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Final, final
 
 from msgspec.structs import replace
 
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.addresses.own_addresses import devices_of
+from lvskeeper.daemon.router.addresses.vip_installer import Holdings, noted_holdings
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
@@ -24,11 +26,10 @@ def with_lips(
     The machine has the addresses *present*. A LIP among them stays where it is, unless the router
     has it among the *known* ones. These keep their device while their network is gone.
     """
-    configured = (*spec.static_addresses, *(held for it in spec.instances for held in it.addresses))
     skipped = {"lo", *devices_of(spec)}
     networks = [
         *(assigned for assigned in present if assigned[2] not in skipped),
-        *(held.name for held in configured if held.device != "lo"),
+        *(held.name for held in _configured(spec) if held.device != "lo"),
     ]
     networks = [network for network in networks if network[1] < 8 * len(network[0])]
     foreign = {address for address, _, _ in present} - known.keys()
@@ -41,6 +42,35 @@ def with_lips(
 
     instances = (replace(it, addresses=(*it.addresses, *placed(it))) for it in spec.instances)
     return replace(spec, instances=tuple(instances))
+
+
+def assume_lips(spec: RouterSpec, other: RouterSpec | None = None) -> RouterSpec:
+    """Return *spec* with all its LIPs, for a machine that is not known.
+
+    Unless *spec* or the *other* file shows a LIP's network, that is the one of its instance.
+    """
+    interfaces = {config.spec.name: config.spec.key.interface for config in spec.instances}
+    assumed = {lip: interfaces[name] for name, lips in spec.lips for lip in lips}
+    return with_lips(spec, (), assumed | _placed_by(other or spec)) if assumed else spec
+
+
+def find_lips(spec: RouterSpec, run_dir: Path) -> RouterSpec:
+    """Return *spec* as the router in *run_dir* would apply it. Raises :class:`OperatorError`."""
+    if not spec.lips:
+        return spec
+    noted = noted_holdings(run_dir) or Holdings()
+    return with_lips(spec, _read_addresses(), {it.address: it.device for it in noted.addresses})
+
+
+def _placed_by(spec: RouterSpec) -> dict[Address, str]:
+    """Return the addresses that a daemon with *spec* adds, with their devices."""
+    return dict(spec.fixed_lips) | {held.address: held.device for held in _configured(spec)}
+
+
+def _configured(spec: RouterSpec) -> Iterator[HeldAddress]:
+    yield from spec.static_addresses
+    for config in spec.instances:
+        yield from config.addresses
 
 
 def _device_of(lip: Address, networks: Iterable[Assigned]) -> str:
@@ -63,7 +93,7 @@ def _held(lip: Address, device: str, config: InstanceConfig) -> HeldAddress:
     return HeldAddress(lip, 8 * len(lip), vmacs.get(device, device), preferred=preferred)
 
 
-def read_addresses() -> list[Assigned]:
+def _read_addresses() -> list[Assigned]:
     """Return the addresses of this machine. Raises :class:`OperatorError`."""
     with RouteClient() as client:
         names = {link.index: link.name for link in client.links()}
@@ -84,11 +114,9 @@ class FollowingLips:
 
     def complete(self, spec: RouterSpec) -> RouterSpec:
         """Return *spec* with its LIPs; the router must apply it. Raises :class:`OperatorError`."""
-        complete = with_lips(spec, read_addresses(), self._known) if spec.lips else spec
+        complete = with_lips(spec, _read_addresses(), self._known) if spec.lips else spec
         self.given, self._complete = spec, complete
-        self._known = {
-            held.address: held.device for config in complete.instances for held in config.addresses
-        }
+        self._known = _placed_by(complete)
         return complete
 
     def has_news(self) -> bool:

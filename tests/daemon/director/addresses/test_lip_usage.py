@@ -240,7 +240,7 @@ def test_a_plan_notes_what_pools_can_carry_and_what_connection_tracking_cannot(
     )
     below = (
         "net.netfilter.nf_conntrack_max will be 3000, below the 4000 connections that the pools "
-        "can carry; 4000 fits into the memory of this machine"
+        "can carry; lvskeeper may not raise it to 4000"
     )
     away = (
         "pool lips: 10.9.0.1 and 1 more are on no interface: the real servers need a route there "

@@ -5,6 +5,7 @@ from support.config.memory_files import MemoryFiles
 
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.router import compile_router
+from lvskeeper.daemon.planning.router_reload import compare_router
 from lvskeeper.daemon.router.addresses.following_lips import with_lips
 from lvskeeper.units import parse_address
 
@@ -64,3 +65,8 @@ def test_a_lip_that_is_routed_or_already_there_stays_as_it_is(present):
 def test_a_reload_keeps_a_lip_that_the_router_has_placed(present):
     spec, known = spec_of(), {parse_address(LIP): "eth1"}
     assert with_lips(spec, assigned(*present), known) == with_lips(spec, assigned(*OWN))
+
+
+def test_a_plan_finds_no_change_between_the_two_forms():
+    twice = spec_of(f"virtual_ipaddress_excluded {{\n{LIP} dev eth1\n}}")
+    assert compare_router(twice, spec_of()) == compare_router(spec_of(), twice) == []
