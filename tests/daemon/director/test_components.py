@@ -41,7 +41,7 @@ pytestmark = [
 PLAIN = configuration(PORTS[0])
 EVERY_PART = {
     "lvskeeper_access", "lvskeeper_handshakes", "lvskeeper_resets", "lvskeeper_headers",
-    "lvskeeper_ports", "conntrackd", "sync daemon",
+    "lvskeeper_ports", "lvskeeper_timeouts", "conntrackd", "sync daemon",
     *(each.hook.name for each in OBJECTS if each.hook),
 }  # fmt: skip
 FILTERS = "tc filter show dev back0 egress; tc filter show dev lo egress"

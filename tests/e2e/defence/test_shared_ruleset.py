@@ -17,7 +17,10 @@ ALL = EVERYTHING + web_service(in_instance="no_accept\n")
 SECOND = every_service(port=81, lip="10.9.0.2", announce=False) + web_service(
     vip="192.0.2.11", port=81, router_id=52, in_instance="no_accept\n"
 )
-TABLES = {"", "_guard", "_access", "_handshakes", "_resets", "_vrrp", "_headers", "_toa", "_ports"}
+TABLES = {
+    "", "_guard", "_access", "_handshakes", "_resets", "_vrrp", "_headers", "_toa", "_ports",
+    "_timeouts",
+}  # fmt: skip
 SECOND_TABLES = TABLES - {"_ports"}  # it has no state_sync
 FIREWALL = (
     "table inet filter { chain in { type filter hook input priority 0; tcp dport 23 drop; }; }"

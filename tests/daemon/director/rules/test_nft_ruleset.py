@@ -108,12 +108,10 @@ def elements(name: str = "syn_port4") -> set[int]:
 
 def handle() -> int:
     """Return the table's handle, which another table of its name would not have."""
-    listing = json.loads(run("nft -j list tables"))["nftables"]
-    (number,) = (
-        item["table"]["handle"] for item in listing
-        if item.get("table", {}).get("name") == "lvskeeper"
-    )  # fmt: skip
-    return int(number)
+    # Not from `list tables`: there nft 1.0.6 prints freed memory as the flags of the guard.
+    listing = json.loads(run("nft -j list table inet lvskeeper"))["nftables"]
+    (number,) = (item["table"]["handle"] for item in listing if "table" in item)
+    return number
 
 
 @pytest.mark.asyncio
