@@ -26,6 +26,7 @@ from lvskeeper.core.access.spec import Access, Networks, Rate
 from lvskeeper.core.fullnat.pools import Pool
 from lvskeeper.core.fullnat.ruleset import Ruleset, Source, render
 from lvskeeper.core.fullnat.synproxy import Cookies, SynProxy
+from lvskeeper.core.fullnat.timeouts import TIME_WAIT, OwnTimeouts
 from lvskeeper.core.fullnat.toa import USUAL, ToaTables
 from lvskeeper.core.health.spec import ForwardingPath
 from lvskeeper.core.ipvs.diff import diff
@@ -142,13 +143,22 @@ def table(
     return {key: Entry(Service(key, "rr"), held) for key in map(service, range(services))}
 
 
-def fullnat(services: int, *, syn_proxy: bool = False, toa: bool = False, above: int = 0) -> str:
-    """Return our ruleset for the services, with the laboratory's pool."""
+def fullnat(
+    services: int,
+    *,
+    syn_proxy: bool = False,
+    toa: bool = False,
+    above: int = 0,
+    shared: bool = False,
+) -> str:
+    """Return our tables for the services, with the laboratory's pool."""
     pool = Pool.of("lips", (parse_address(lip) for lip in local_addresses()[0]))
     keys = [service(number) for number in range(services)]
     cookies = Cookies(dict.fromkeys(keys, SynProxy(MSS, above=above)) if syn_proxy or above else {})
     sources = dict.fromkeys(keys, Source(pool.name))
-    return render(Ruleset((pool,), sources, cookies, strips_toa=toa))
+    timeouts = OwnTimeouts(frozenset(keys), {"time_wait": TIME_WAIT}, {"replied": 300})
+    ruleset = Ruleset((pool,), sources, cookies, strips_toa=toa, shares_ports=shared)
+    return render(ruleset) + timeouts.text()
 
 
 def access(rules: Access) -> str:
@@ -192,6 +202,7 @@ def modes() -> list[Mode]:
         Mode(PROXIED, nft=NAT_HOOK + fullnat(1), headers=True),
         Mode(LISTED, nft=NAT_HOOK + fullnat(1) + access(Access(deny=("long",)))),
         Mode(LIMITED, nft=NAT_HOOK + fullnat(1) + access(limits)),
+        Mode("FULLNAT, shared ports", nft=NAT_HOOK + fullnat(1, shared=True)),
         Mode("NAT, conntrack", nft=FIREWALL),
         Mode("NAT, conntrack, nat hook", nft=NAT_HOOK),
         lvskeeper_mode(MANY),
