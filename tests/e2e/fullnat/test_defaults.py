@@ -79,8 +79,13 @@ def test_lips_move_with_the_vips_unless_the_machine_has_them(tmp_path):
         site.reload(FIRST, lambda text: text.replace("lips {\n", f"lips {{\n{own}\n{late}\n"))
         assert lips_of(FIRST) == moving | {own}
 
-        site.hosts[FIRST].ip(f"address add 10.5.0.1/24 dev {BACK}")  # as DHCP does after the start
+        # As DHCP does: one address goes for a moment, and a network comes after the start.
+        site.hosts[FIRST].ip(
+            f"address del {own}/32 dev {BACK}", f"address add 10.5.0.1/24 dev {BACK}"
+        )
         wait_until(lambda: late in lips_of(FIRST), pause=0.5)
+        assert own not in lips_of(FIRST)
+        site.hosts[FIRST].ip(f"address add {own} dev {BACK}")
 
         site.daemons[FIRST].stop()
         wait_until(lambda: (lips_of(FIRST), lips_of(SECOND)) == ({own}, moving), pause=0.5)

@@ -26,22 +26,27 @@ def with_lips(
     The machine has the addresses *present*. A LIP among them stays where it is, unless the router
     has it among the *known* ones. These keep their device while their network is gone.
     """
+    # A VIP's network counts only while it is there: the LIP may be an own address that comes late.
+    every = (*present, *(held.name for held in spec.static_addresses))
     skipped = {"lo", *devices_of(spec)}
-    networks = [
-        *(assigned for assigned in present if assigned[2] not in skipped),
-        *(held.name for held in _configured(spec) if held.device != "lo"),
-    ]
-    networks = [network for network in networks if network[1] < 8 * len(network[0])]
-    foreign = {address for address, _, _ in present} - known.keys()
-    lips = dict(spec.lips)
+    networks = [it for it in every if it[2] not in skipped and it[1] < 8 * len(it[0])]
+    lips = dict(_without_foreign(spec, present, known).lips)
 
     def placed(config: InstanceConfig) -> Iterator[HeldAddress]:
         for lip in lips.get(config.spec.name, ()):
-            if lip not in foreign and (device := _device_of(lip, networks) or known.get(lip)):
+            if device := _device_of(lip, networks) or known.get(lip):
                 yield _held(lip, device, config)
 
     instances = (replace(it, addresses=(*it.addresses, *placed(it))) for it in spec.instances)
     return replace(spec, instances=tuple(instances))
+
+
+def _without_foreign(
+    spec: RouterSpec, present: Iterable[Assigned], known: Collection[Address]
+) -> RouterSpec:
+    foreign = {address for address, _, _ in present}.difference(known)
+    left = ((name, tuple(lip for lip in lips if lip not in foreign)) for name, lips in spec.lips)
+    return replace(spec, lips=tuple(left))
 
 
 def assume_lips(spec: RouterSpec, other: RouterSpec | None = None) -> RouterSpec:
@@ -51,7 +56,10 @@ def assume_lips(spec: RouterSpec, other: RouterSpec | None = None) -> RouterSpec
     """
     interfaces = {config.spec.name: config.spec.key.interface for config in spec.instances}
     assumed = {lip: interfaces[name] for name, lips in spec.lips for lip in lips}
-    return with_lips(spec, (), assumed | _placed_by(other or spec)) if assumed else spec
+    if not assumed:
+        return spec
+    written = [held.name for held in _configured(spec)]
+    return with_lips(spec, written, assumed | _placed_by(other or spec))
 
 
 def find_lips(spec: RouterSpec, run_dir: Path) -> RouterSpec:
@@ -107,17 +115,21 @@ class FollowingLips:
     def __init__(self, links: LinkTable) -> None:
         self._links: Final = links
         self.given = RouterSpec()
-        """The last configuration, as the supervisor has sent it."""
+        """The last configuration, without the LIPs that the machine had.
+
+        These stay the machine's until a reload, even if DHCP or `ifdown` removes them for a while.
+        """
         self._complete = self.given
         self._known: dict[Address, str] = {}
         self._present: list[Assigned] = []
 
     def complete(self, spec: RouterSpec) -> RouterSpec:
         """Return *spec* with its LIPs; the router must apply it. Raises :class:`OperatorError`."""
-        complete = with_lips(spec, _read_addresses(), self._known) if spec.lips else spec
-        self.given, self._complete = spec, complete
-        self._known = _placed_by(complete)
-        return complete
+        present = _read_addresses() if spec.lips else []
+        self.given = _without_foreign(spec, present, self._known)
+        self._complete = with_lips(self.given, present, self._known)
+        self._known = _placed_by(self._complete)
+        return self._complete
 
     def has_news(self) -> bool:
         """Return whether a LIP without a device could now have one."""

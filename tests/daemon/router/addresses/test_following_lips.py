@@ -45,9 +45,10 @@ def test_a_lip_is_placed_as_if_it_were_an_excluded_address(lines, lip, present, 
     assert with_lips(spec_of(lines, lip), assigned(*present)).instances == written.instances
 
 
-def test_an_address_of_the_instance_can_bring_the_network():
+def test_the_network_of_a_vip_counts_only_while_it_is_there():
     spec = spec_of("virtual_ipaddress_excluded {\n198.51.100.1/24 dev eth1\n}")
-    (config,) = with_lips(spec, assigned(OWN[0])).instances
+    assert with_lips(spec, assigned(OWN[0])) == spec, "the LIP may be eth1's own address"
+    (config,) = with_lips(spec, assigned(OWN[0], "198.51.100.1/24 eth1")).instances
     assert str(config.addresses[-1]) == f"{LIP}/32 dev eth1"
 
 
