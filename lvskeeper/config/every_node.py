@@ -14,8 +14,8 @@ from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
 from lvskeeper.config.diagnostics.source import Span
 from lvskeeper.config.diagnostics.suppressed import without
+from lvskeeper.config.following_lips import following_lips
 from lvskeeper.config.load import Loaded
-from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.units import Address, format_address
 

@@ -13,6 +13,7 @@ from lvskeeper.units import format_count
 lazy from lvskeeper.config.builder.compat import HINT
 lazy from lvskeeper.config.diagnostics.diagnostic import as_json, render_github, render_text
 lazy from lvskeeper.config.every_node import load_for_every_node
+lazy from lvskeeper.config.following_lips import split_advice
 lazy from lvskeeper.config.lint.checks import interval_advice
 lazy from lvskeeper.config.lint.redispatch import redispatch_advice
 lazy from lvskeeper.config.lint.shared_ports import shared_port
@@ -20,7 +21,6 @@ lazy from lvskeeper.config.lint.syn_rate import syn_rate_advice
 lazy from lvskeeper.config.lint.virtual_server import persistence_advice
 lazy from lvskeeper.config.load import Loaded, load
 lazy from lvskeeper.config.model.config import Config
-lazy from lvskeeper.config.model.following_lips import split_advice
 lazy from lvskeeper.daemon.compile.director import compile_director
 lazy from lvskeeper.daemon.compile.local_host import compile_regex
 lazy from lvskeeper.daemon.director.base.conntrack_size import limit_after_start, wanted_entries

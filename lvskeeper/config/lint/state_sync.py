@@ -7,6 +7,7 @@ from typing import Final
 from lvskeeper.config.builder.builder import Built
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, warning
+from lvskeeper.config.following_lips import following_lips
 from lvskeeper.config.lint.context import known_names, place
 from lvskeeper.config.lint.host import Host
 from lvskeeper.config.model.config import (
@@ -16,7 +17,6 @@ from lvskeeper.config.model.config import (
     StateSync,
     crosses_families,
 )
-from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.core.ipvs.sync_messages import GROUP, PORT

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from lvskeeper.config.builder.last_load import LastLoad
 from lvskeeper.config.every_node import HASHING
+from lvskeeper.config.following_lips import following_lips
 from lvskeeper.config.keywords.state_sync import SOCKET
 from lvskeeper.config.model.config import (
     KEEP_ADDRESS,
@@ -30,7 +31,6 @@ from lvskeeper.config.model.config import (
     family_of,
     label_of,
 )
-from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.model.vrrp_config import VrrpConfig, VrrpGlobals
 from lvskeeper.config.values.numbers import expand
 from lvskeeper.core.health import spec as health

@@ -9,11 +9,11 @@ from typing import Final, final
 
 from msgspec.structs import replace
 
+from lvskeeper.config.following_lips import following_lips
 from lvskeeper.config.model import vrrp as vrrp_model
 from lvskeeper.config.model.base import ScriptDefaults
 from lvskeeper.config.model.config import Config
 from lvskeeper.config.model.database_roles import primary_only_instances
-from lvskeeper.config.model.following_lips import following_lips
 from lvskeeper.config.model.vrrp_config import VrrpConfig
 from lvskeeper.config.model.vrrp_entries import AddressEntry
 from lvskeeper.config.model.vrrp_resolve import (

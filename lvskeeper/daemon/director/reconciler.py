@@ -186,7 +186,7 @@ class Reconciler:
             ConnectionTimeouts(self, self._note_own_timeouts),
             self.handover,
             *self._make_state_sync(state_dir),
-            CrossedReplies(self, self.nft_ruleset, self._ipvs_sync),
+            CrossedReplies(self, lambda: self.nft_ruleset.shares_ports, self._ipvs_sync),
             ReusedPorts(self, self.nft_ruleset),
             Firewalls(self, self.nft_ruleset, self._track_connections),
         )

@@ -5,14 +5,13 @@
 
 import asyncio
 import contextlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, final, override
 
 from lvskeeper.core.fullnat.nft_parts import TABLE
 from lvskeeper.core.fullnat.shared_ports import OTHERS, RESETS, Correction, Flow, correction
 from lvskeeper.core.ipvs.sync_messages import OpenConnection
 from lvskeeper.daemon.director.base.component import Component, Director, Job
-from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -33,11 +32,11 @@ Most connections have ended by then, and need no correction.
 
 @final
 class CrossedReplies(Component):
-    """Reads what the rules of the *ruleset* have noted, and tells IPVS through *sync*."""
+    """Reads what the rules have noted, and tells IPVS through *sync*."""
 
-    def __init__(self, director: Director, ruleset: NftRuleset, sync: IpvsSync) -> None:
+    def __init__(self, director: Director, has_rules: Callable[[], bool], sync: IpvsSync) -> None:
         super().__init__(director)
-        self._ruleset, self._sync = ruleset, sync
+        self._has_rules, self._sync = has_rules, sync
         self._table: Final = TableReader(numbered(TABLE))
         self._is_needed: Final = asyncio.Event()
         self._handled: Final[dict[str, dict[Flow, float]]] = {RESETS: {}, OTHERS: {}}
@@ -48,7 +47,7 @@ class CrossedReplies(Component):
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         self._services = None
-        if self._ruleset.shares_ports:
+        if self._has_rules():
             self._is_needed.set()
         else:
             self._is_needed.clear()

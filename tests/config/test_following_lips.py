@@ -3,8 +3,8 @@
 import pytest
 from support.config.memory_files import MemoryFiles
 
+from lvskeeper.config.following_lips import following_lips, split_advice
 from lvskeeper.config.load import load
-from lvskeeper.config.model.following_lips import following_lips, split_advice
 from lvskeeper.units import format_address
 
 
