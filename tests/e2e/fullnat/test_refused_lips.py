@@ -6,7 +6,7 @@ import pytest
 from support.networks.site_of_clients import BACK, LIPS, OUTSIDE, Service, Site, address
 from support.waiting import wait_until
 
-from lvskeeper.observe.problem_kinds import Cost
+from lvskeeper.observe.problem_kinds import Cost, ProblemKind
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
 
@@ -17,6 +17,12 @@ CHECK = "TCP_CHECK {\n}"
 def set_firewall(host, rule):
     chain = f"chain input {{ type filter hook input priority 0; {rule}; }}"
     host.run(["nft", f"flush ruleset; table inet firewall {{ {chain}; }}"])
+
+
+def problems(site):
+    """Leave out what IPVS's counters say of the clients that have failed; it lasts for 30 s."""
+    counted = ProblemKind.SERVICE_SILENT, ProblemKind.SERVICE_IN_DOUBT
+    return [problem for problem in site.problems(1) if problem.kind not in counted]
 
 
 @pytest.mark.parametrize(
@@ -44,7 +50,7 @@ def test_one_refused_lip_is_named_and_its_server_gets_no_clients_until_the_repai
         event = daemon.wait_for("lips_refused", lips=lip, reason=error)
         assert address(BACK, family, 21) in event.fields["real_server"]
         daemon.wait_for("real_server_suspect", real_server=event.fields["real_server"])
-        (problem,) = site.problems(1)
+        (problem,) = problems(site)
         assert words in problem.text
         assert "firewall of the real server" in problem.step
         assert words in site.command(1, "explain", "rs", problem.subject)
@@ -55,7 +61,7 @@ def test_one_refused_lip_is_named_and_its_server_gets_no_clients_until_the_repai
         set_firewall(site.hosts[21], "accept")
         daemon.wait_for("lips_cleared")
         wait_until(lambda: site.reached(OUTSIDE, service) == {*SERVERS})
-        assert site.problems(1) == []
+        assert problems(site) == []
 
 
 def test_served_clients_start_no_probe_and_a_dead_server_is_no_fault_of_the_lips(tmp_path):
