@@ -97,5 +97,7 @@ class ConntrackSize:
             yield ProblemView.of(
                 ProblemKind.CONNTRACK_SMALL,
                 f"its table has room for only {found.limit} connections",
-                f"Run `{command}`, on the host if lvskeeper runs in a container or a namespace.",
+                f"Run `{command}`, on the host if lvskeeper runs in a container or a namespace. "
+                "For the next boot, write that value into /etc/sysctl.d, and nf_conntrack into "
+                "/etc/modules-load.d.",
             )

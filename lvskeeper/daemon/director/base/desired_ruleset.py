@@ -38,7 +38,7 @@ type Measured = Mapping[ServiceKey, tuple[int, int]]
 
 EMPTY: Final = Ruleset()
 UNDEFENDED: Final = DefenceSpec()
-IS_OLD_KERNEL: Final = not is_at_least(TRANSLATED_SINCE)
+RESETS_ON_LATE_COPIES: Final = not is_at_least(TRANSLATED_SINCE)
 
 
 def ruleset_of(
@@ -47,7 +47,6 @@ def ruleset_of(
     *,
     tracked: bool = False,
     own: AbstractSet[Address] = frozenset(),
-    drops_late_copies: bool = IS_OLD_KERNEL,
 ) -> Ruleset:
     """Return the ruleset that the virtual servers of *spec* need, as if each had a server.
 
@@ -90,7 +89,7 @@ def ruleset_of(
         needs_conntrack=needs_entries,
         own_clients=_own_clients(spec, own),
         shares_ports=bool(fullnat) and _shares_ports(spec),
-        late_copies=_late_copies(spec, pools, fullnat) if drops_late_copies else LateCopies(),
+        late_copies=_late_copies(spec, pools, fullnat) if RESETS_ON_LATE_COPIES else LateCopies(),
     )
 
 
