@@ -265,7 +265,7 @@ def local_ports(words: Sequence[str]) -> tuple[int, int]:
         raise BadValueError(
             1, f"'{words[1]}' is not a range of ports", "Write for example 10000-65535."
         )
-    low, high = (to_int(word, 1, 1024, 65_535, "a port number") for word in (first, last))
+    low, high = (to_int(word, 1, 1, 65_535, "a port number") for word in (first, last))
     if low > high:
         raise BadValueError(1, f"the range {words[1]} ends before it starts")
     return low, high

@@ -294,3 +294,8 @@ def test_local_addresses_that_are_something_else(pools: str, found: Findings) ->
     loaded = read(text + server(f"lb_kind FNAT\nladdr_group_name a\n{sorry}"))
     seen = [one for one in loaded.diagnostics if one.code is not Code.UNUSED_GROUP]
     assert [(one.code, one.severity, one.span.text) for one in seen] == found
+
+
+def test_a_range_may_have_low_ports_so_that_udp_clients_keep_theirs() -> None:
+    (one,) = compiled(POOL + server(FNAT + "laddr_ports 1-65535")).virtual_servers
+    assert one.ports == (1, 65535)

@@ -356,7 +356,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      ("nat", "SNAT", "NAT port 1", "TUN port", "TUN port 6080", "TUN csum", "FULLNAT"),
      {"virtual_server": "lb_kind lvs_method sorry_server_lvs_method",
       "real_server": "lvs_method"}),
-    (("1024-65535",), ("1024", "1023-2000", "2000-65536", "2000-1999", "-", "1024-", "a-b"),
+    (("1024-65535",), ("1024", "0-2000", "2000-65536", "2000-1999", "-", "1024-", "a-b"),
      {"virtual_server": "laddr_ports"}),
     (("", "yes", "no", "253", "254"), ("1", "252", "YES"),
      {"virtual_server": "toa", "real_server": "toa"}),
