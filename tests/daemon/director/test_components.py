@@ -17,8 +17,10 @@ from support.waiting import until
 
 from lvskeeper.core.access.rules import TABLE
 from lvskeeper.core.fullnat.nft_parts import removal
+from lvskeeper.core.fullnat.timeouts import OwnTimeouts
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.director import upkeep
+from lvskeeper.daemon.director.rules import connection_timeouts
 from lvskeeper.daemon.ipc.channel import Failed
 from lvskeeper.daemon.ipc.requests import GetSnapshot
 from lvskeeper.errors import ExitStatus, OperatorError
@@ -175,6 +177,20 @@ async def test_timeouts_that_were_refused_are_set_later(
             await here.applied(f"global_defs {{\nlvs_timeouts tcp 77\n}}{PLAIN}")
         await until_no_problem(here, "broke")
         assert here.kernel.timeouts.tcp == 77
+
+
+async def test_timeouts_of_connections_are_set_after_a_failure_of_nft(tmp_path, monkeypatch):
+    def refuse(_):
+        raise BROKEN
+
+    monkeypatch.setattr(connection_timeouts, "INTERVAL", 0.05)
+    monkeypatch.setattr(connection_timeouts, "RETRY_INTERVAL", 0.05)
+    async with site(FakeIpvs(MAINLINE), tmp_path) as here:
+        with monkeypatch.context() as patched:
+            patched.setattr(OwnTimeouts, "text", refuse)
+            await here.applied(EVERYTHING)
+            assert "lvskeeper_timeouts" not in parts(here)
+        await until_it_has(here, EVERY_PART)
 
 
 async def test_the_next_reload_ends_the_repetition(

@@ -82,8 +82,9 @@ class ConntrackSize:
     def _raise(self, size: int) -> None:
         if not 0 < (read_number(LIMIT, self._root) or 0) < size:
             return
+        buckets = written_number(BUCKETS) or size // ENTRIES_PER_BUCKET
         wanted = (
-            Requirement(BUCKETS, size // ENTRIES_PER_BUCKET, _FULL, at_least=True),
+            Requirement(BUCKETS, buckets, _FULL, at_least=True),
             Requirement(LIMIT, size, _FULL, at_least=True),
         )
         for finding in ensure(wanted, set_allowed=True, root=self._root):

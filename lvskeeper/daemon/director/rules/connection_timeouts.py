@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Iterator
+from math import inf
 from typing import Final, final, override
 
 from lvskeeper.core.fullnat import timeouts
@@ -20,6 +22,8 @@ from lvskeeper.kernel.system.sysctls import TIME_WAIT, read_number
 
 INTERVAL: Final = 5.0
 """Seconds between two readings of the sysctls, which the kernel ignores for these connections."""
+RETRY_INTERVAL: Final = 60.0
+"""Seconds. nft does not say whether the kernel lacks the feature, or has failed only once."""
 USUAL_TIME_WAIT: Final = 120
 
 _PREFIX: Final = "net/netfilter/nf_conntrack_"
@@ -56,6 +60,7 @@ class ConnectionTimeouts(Component):
         self._services: frozenset[ServiceKey] = frozenset()
         self._may_shorten = True
         self._wanted: OwnTimeouts | None = None
+        self._next_try = inf
 
     @override
     def works_with(self, kernel: Traits | None) -> bool:
@@ -92,12 +97,13 @@ class ConnectionTimeouts(Component):
             wanted = OwnTimeouts()
             if self._services:
                 wanted = OwnTimeouts(self._services, self._tcp_policy(), self._udp_policy())
-            if wanted == self._wanted:
+            if wanted == self._wanted and time.monotonic() < self._next_try:
                 return
-            self._wanted = wanted
+            self._wanted, self._next_try = wanted, inf
             try:
                 await asyncio.to_thread(lambda: self._table.write(wanted.text()))
-            except OperatorError:  # the kernel lacks CONFIG_NF_CONNTRACK_TIMEOUT
+            except OperatorError:  # as without CONFIG_NF_CONNTRACK_TIMEOUT
+                self._next_try = time.monotonic() + RETRY_INTERVAL
                 self._on_result(False)
             else:
                 self._on_result(True)

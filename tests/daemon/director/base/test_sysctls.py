@@ -273,11 +273,13 @@ def test_a_size_that_is_set_later_stays_and_is_a_problem_if_it_is_small(tmp_path
 
 def test_a_written_size_takes_the_place_of_the_computed_one(tmp_path, monkeypatch) -> None:
     (tmp_path / "etc").mkdir()
-    (tmp_path / "etc/sysctl.conf").write_text("net.netfilter.nf_conntrack_max = 100000\n")
+    (tmp_path / "etc/sysctl.conf").write_text(
+        "net.netfilter.nf_conntrack_max = 100000\nnet.netfilter.nf_conntrack_buckets = 16384\n"
+    )
     monkeypatch.setattr(conntrack_size, "written_number", partial(written_number, root=tmp_path))
     tree = small_table(tmp_path)
     tree.keeper.apply(SPEC, MAINLINE, 400_000)
-    assert tree.read(LIMIT) == 100_000
+    assert (tree.read(LIMIT), tree.read(BUCKETS)) == (100_000, 16384)
 
 
 def test_a_small_table_that_may_not_be_raised_is_a_problem_from_the_start(tmp_path) -> None:
