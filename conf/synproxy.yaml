@@ -23,7 +23,7 @@ virtual_servers:
     redispatch: true
     laddr_group_name: lips
     laddr_ports: 10000-65535
-    syn_proxy: above 500/s
+    syn_proxy: yes
     defence_tcp_drop: vip
     delay_loop: 5
     real_servers:
@@ -38,7 +38,6 @@ virtual_servers:
     redispatch: true
     laddr_group_name: lips
     syn_proxy: above 500/s
-    syn_proxy_mss: 1420
     delay_loop: 5
     real_servers:
       - {address: "2001:db8:64::11", port: 443, TCP_CHECK: {connect_timeout: 2}}

@@ -47,8 +47,8 @@ PROGRAM_TIMEOUT: Final = 10.0
 _TIME_ERROR: Final = 5
 """``linux/timex.h``"""
 
-_LATE: Final = "with SYN cookies, a client whose first SYN is lost may connect a second late"
 RESET_OPTION: Final = "reset tcp option"
+EARLY_REJECT: Final = "early reject"
 FEATURES: Final = {
     "source NAT": ("nat", "postrouting", "ip protocol tcp snat to 192.0.2.1", "no FULLNAT"),
     "SYN cookies": (
@@ -56,7 +56,14 @@ FEATURES: Final = {
         "no syn_proxy",
     ),
     "notrack": ("filter", "prerouting", "tcp dport 80 notrack", "no syn_proxy"),
-    RESET_OPTION: ("filter", "prerouting", "reset tcp option timestamp", _LATE),
+    RESET_OPTION: (
+        "filter", "prerouting", "reset tcp option timestamp",
+        "only the eBPF programs of toa remove the addresses that clients claim",
+    ),
+    EARLY_REJECT: (
+        "filter", "prerouting", "tcp sport . @th,64,16 { 80 . 1 } reject with tcp reset",
+        "while SYN cookies are sent, old connections get no reset",
+    ),
 }  # fmt: skip
 """Kind and hook of a chain, a rule, and the consequence if the kernel refuses it."""
 
@@ -180,10 +187,10 @@ def nft_features(needs: Needs) -> Iterator[Finding]:
         if name in unused:
             continue
         needed = needs.cookies if name != "source NAT" else bool(needs.fullnat)
-        finding = problem if needed and name != RESET_OPTION else warning
+        finding = problem if needed and name not in {RESET_OPTION, EARLY_REJECT} else warning
         yield finding(
             "nft", f"no support for {name} ({FEATURES[name][3]}): {why}",
-            "(use nft 1.0.2 or newer, and a kernel with NFT_SYNPROXY, 5.18 or newer)",
+            "(use nft 1.0.3 or newer, and a kernel with NFT_SYNPROXY, 5.18 or newer)",
         )  # fmt: skip
     if len(unused) == len(refused):
         works = ", ".join(name for name in FEATURES if name not in refused)
@@ -194,7 +201,9 @@ def nft_features(needs: Needs) -> Iterator[Finding]:
 def _may_use(feature: str, needs: Needs) -> bool:
     """Return whether it matters to *needs* that nft or the kernel lacks *feature*."""
     if feature == RESET_OPTION:
-        return needs.cookies or needs.toa
+        return needs.toa
+    if feature == EARLY_REJECT:
+        return needs.cookies
     return feature != "SYN cookies" or needs.cookies or not needs.given
 
 

@@ -85,6 +85,12 @@ FEATURES: Final = (
     ),
     Feature("access lists and limits per client", "5.4", _service(lambda virtual: virtual.access)),
     Feature(
+        "resets of old connections while SYN cookies are sent, with nft 1.0.3",
+        "5.10",
+        lambda needs: needs.cookies,
+        "early reject",
+    ),
+    Feature(
         "FULLNAT connections that outlive `nft flush ruleset`",
         "5.12",
         lambda needs: needs.fullnat,
@@ -103,12 +109,6 @@ FEATURES: Final = (
         OWNED,
     ),
     Feature("`redispatch`", "5.12", _service(lambda virtual: virtual.redispatch), OWNED),
-    Feature(
-        "SYN cookies for SSH, SMTP and FTP without a delay of 1 s",
-        "5.18",
-        lambda needs: needs.cookies,
-        "reset tcp option",
-    ),
     Feature("SYN cookies in XDP", "6.0", _has_xdp, is_tried=True),
     Feature(
         "`toa`: real servers see the client's address behind FULLNAT",

@@ -87,14 +87,14 @@ KINDS: Final[Mapping[str, Kind]] = {
 } | {"UDP": Kind(Datagrams, VIP4, 89), "UDP" + OVER6: Kind(Datagrams, VIP6, 89)}
 _SERVED: Final[Mapping[int, tuple[int, str]]] = {
     80: (WEB, ""),
-    81: (SECOND_WEB, "  syn_proxy\n"),  # with WEB, `copy_after` would not apply to port 80
+    81: (SECOND_WEB, "  syn_proxy always\n"),  # with WEB, `copy_after` would not apply to port 80
     82: (SPEAKER, ""),
     83: (DOWNLOAD, ""),
-    84: (DOWNLOAD, "  syn_proxy\n"),
+    84: (DOWNLOAD, "  syn_proxy always\n"),
     PERSISTENT: (WEB, "  persistence_timeout 600\n"),
     86: (UPLOAD, ""),
     87: (UPLOAD, "  syn_proxy above 1/s\n"),  # below the rate, connections get no cookie
-    88: (SPEAKER, "  syn_proxy\n"),
+    88: (SPEAKER, "  syn_proxy always\n"),
     89: (ECHO, ""),
 }
 """Ports of both VIPs, each with the port of the real servers and additional keywords."""

@@ -375,9 +375,9 @@ class ProblemKind(_Facts, Enum):
     )
     SYN_FLOOD = _Facts(
         Cost.RISK,
-        "SYNs arrive faster than `syn_proxy above` allows.",
+        "SYNs arrive faster than the rate of `syn_proxy`.",
         "Real clients are served, at a higher cost for the director.",
-        "If these are real clients, raise the rate of `syn_proxy above`.",
+        "If these are real clients, write a higher rate: `syn_proxy above N/s`.",
         stops_ready=False,
     )
     SERVER_DOWN = _Facts(

@@ -53,8 +53,8 @@ def test_yaml_is_the_same_model(name: str) -> None:
 
 def test_the_services_of_synproxy_are_defended_in_both_families() -> None:
     four, six = compile_director(config_of("synproxy.conf")).virtual_servers
-    assert (four.syn_proxy, four.ports) == (SynProxySpec(above=500), (10_000, 65_535))
-    assert (six.syn_proxy, six.ports) == (SynProxySpec(mss=1420, above=500), None)
+    assert (four.syn_proxy, four.ports) == (SynProxySpec(above=None), (10_000, 65_535))
+    assert (six.syn_proxy, six.ports) == (SynProxySpec(above=500), None)
     assert four.defence == DefenceSpec(TcpDefence.VIP, udp=True, fragments=True)
     assert six.defence == DefenceSpec(TcpDefence.SERVICE, udp=True, fragments=True)
 

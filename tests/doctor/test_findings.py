@@ -389,15 +389,15 @@ def test_each_feature_of_a_file_is_tried_or_compared_with_the_kernel(here, monke
         "4.19.0 may be too old for TUN by GUE (Linux 5.2), TUN by GRE (Linux 5.3), "
         "access lists and limits per client (Linux 5.4)"
     )
-    monkeypatch.setitem(doctor_kernel.FEATURES, "reset tcp option", ("filter", "input", "x", ""))
+    monkeypatch.setitem(doctor_kernel.FEATURES, "early reject", ("filter", "input", "x", ""))
     found = only(ask(here, lambda: doctor_kernel.version(needs, "5.4.0")))
-    assert found.text.startswith("5.4.0 is too old for SYN cookies for SSH")
+    assert found.text.startswith("5.4.0 is too old for resets of old connections")
 
 
 def test_nft_is_asked_for_what_the_rulesets_need(here: Namespace) -> None:
     found = only(ask(here, lambda: doctor_kernel.nft_features(Needs())))
     assert found.verdict is Grade.OK
-    assert "source NAT, SYN cookies, notrack, reset tcp option" in found.text
+    assert "source NAT, SYN cookies, notrack, reset tcp option, early reject" in found.text
     assert "lvskeeper_doctor" not in here.run(["nft", "list", "ruleset"]).stdout
 
 
@@ -418,7 +418,9 @@ def test_a_statement_that_nft_does_not_know_is_named(
     [
         ("reset tcp option", Needs(), Grade.OK),
         ("reset tcp option", TRANSLATING, Grade.OK),
-        ("reset tcp option", replace(TRANSLATING, cookies=True), Grade.WARNING),
+        ("reset tcp option", replace(TRANSLATING, cookies=True), Grade.OK),
+        ("early reject", TRANSLATING, Grade.OK),
+        ("early reject", replace(TRANSLATING, cookies=True), Grade.WARNING),
         ("reset tcp option", replace(TRANSLATING, toa=True), Grade.WARNING),
         ("SYN cookies", Needs(), Grade.WARNING),
         ("SYN cookies", TRANSLATING, Grade.OK),

@@ -23,12 +23,11 @@ lazy from lvskeeper.config.load import Loaded, load
 lazy from lvskeeper.config.model.config import Config
 lazy from lvskeeper.daemon.compile.director import compile_director
 lazy from lvskeeper.daemon.compile.local_host import compile_regex
-lazy from lvskeeper.daemon.director.base.conntrack_size import limit_after_start, wanted_entries
+lazy from lvskeeper.daemon.director.base.conntrack_size import expected_entries
 lazy from lvskeeper.daemon.director.base.lip_demand import rooms_of
 lazy from lvskeeper.daemon.rehearsal.unknown_peer import peer_notes
 lazy from lvskeeper.errors import ExitStatus, OperatorError
 lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
-lazy from lvskeeper.kernel.system.sysctls import CONNTRACK_MINIMUM
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -180,8 +179,7 @@ def _notes(loaded: Loaded, config: Config) -> list[str]:
     if config.vrrp and config.vrrp.instances and not (loaded.nodes or loaded.ids):
         notes += peer_notes(config)
     if any(server.syn_proxy for server in config.served):
-        spec = compile_director(config)
-        size = limit_after_start(spec, wanted_entries(spec)) or CONNTRACK_MINIMUM
+        size = expected_entries(compile_director(config))
         notes += filter(None, [syn_rate_advice(config, size)])
     if not config.local_address_groups:
         return notes

@@ -27,7 +27,7 @@ def _shared(scope: str) -> tuple[Keyword, ...]:
             "syn_proxy_mss",
             "N|auto",
             f"`syn_proxy`: segment size announced to clients. {_FOLLOWS} 1460 for IPv4 and "
-            f"1440 for IPv6.{scope}",
+            f"1440 for IPv6. Real servers may send N bytes too, and with `auto` 1220.{scope}",
             readers.number_or_auto(MIN_MSS, MAX_MSS),
             default="auto",
         ),
@@ -67,11 +67,12 @@ def _shared(scope: str) -> tuple[Keyword, ...]:
 VIRTUAL: Final = (
     Keyword(
         "syn_proxy",
-        "[BOOL|above N/s]",
-        "Answer SYNs with cookies, so that clients reach a real server only after a complete "
-        "handshake. With `above`, only while more than N SYNs a second arrive, and 10 s longer. "
-        "For TCP with NAT or FNAT. `above` and the following options are for stock kernels; "
-        "FULLNAT kernels have `synproxy_*` in `ipvs_sysctls` for all virtual servers. For IPv6, "
+        "[BOOL|above N/s|always]",
+        "Answer the SYNs of a flood with cookies, so that clients reach a real server only after "
+        "a complete handshake: while more than N SYNs a second arrive, and 10 s longer. Without "
+        "`above`, lvskeeper computes N from conntrack's table and the LIPs. With `always`, each "
+        "client gets a cookie. For TCP with NAT or FNAT. FULLNAT kernels always send cookies, and "
+        "have `synproxy_*` in `ipvs_sysctls` in place of the following options. For IPv6, "
         "the network card must verify checksums completely. Most cards do; mlx5 needs "
         "`ethtool --set-priv-flags DEVICE rx_no_csum_complete on`.",
         readers.flag_or_rate(MAX_SYN_RATE),

@@ -29,7 +29,7 @@ def fast_path_rules(site: Site) -> Iterator[Diagnostic]:
         yield warning(Code.FAST_PATH, at, "fast_path has no effect with SCTP", "Remove it.")
     elif server.protocol == "TCP" and {member.port for member in site.members} == {_FTP}:
         yield warning(Code.FAST_PATH, at, "fast_path has no effect with FTP", "Remove it.")
-    elif server.syn_proxy is True:
+    elif server.syn_proxy == "always":
         message = "fast_path has no effect on connections that begin with a SYN cookie"
-        hint = "Write `syn_proxy above 1000/s`, which sends cookies only during a flood."
+        hint = "Remove `always`, so that syn_proxy sends cookies only during a flood."
         yield warning(Code.FAST_PATH, at, message, hint)

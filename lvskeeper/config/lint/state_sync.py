@@ -117,10 +117,10 @@ def _delay(built: Built, given: StateSync, at: Directive) -> Iterator[Diagnostic
         hint = "Remove copy_after in a cluster, unless its clients connect again by themselves."
         yield warning(Code.STATE_SYNC_LOSES, place(at, "copy_after", word=0), message, hint)
     if built.config.copy_delay and any(
-        server.syn_proxy is True and "FNAT" in server.methods for server in built.config.served
+        server.syn_proxy == "always" and "FNAT" in server.methods for server in built.config.served
     ):
-        message = "copy_after has no effect on the real servers of FNAT behind syn_proxy"
-        hint = "If they have many short connections, give syn_proxy a rate: syn_proxy above 500/s."
+        message = "copy_after has no effect on the real servers of FNAT with syn_proxy always"
+        hint = "If they have many short connections, remove `always`."
         yield warning(Code.STATE_SYNC, place(at, "copy_after", word=0), message, hint)
 
 

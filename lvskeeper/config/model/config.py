@@ -209,7 +209,7 @@ class VirtualServer(Protection, frozen=True, dict=True):
     """Kind of the TCP option for IPv6, 0 for none."""
     proxy_protocol: bool = False
     fast_path: bool = False
-    syn_proxy: bool | SynRate = False
+    syn_proxy: bool | Literal["always"] | SynRate = False
     ops: bool = False
     sh_port: bool = False
     sh_fallback: bool = False

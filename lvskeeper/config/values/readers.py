@@ -284,18 +284,19 @@ def on_server_down(words: Sequence[str]) -> float | str:
 
 
 def flag_or_rate(high: int) -> Reader:
-    """Return a reader of ``keyword [yes|no]`` or ``keyword above N/s``."""
+    """Return a reader of ``keyword [yes|no|always]`` or ``keyword above N/s``."""
 
     @open_ended
     @typed(Kind.FLAG)
-    def read(words: Sequence[str]) -> bool | dict[str, int]:
-        hint = f"Write for example `{words[0]} above 1000/s`."
-        if len(words) > 1 and (words[1].endswith("/s") or words[1].lower() == "above" != words[1]):
-            raise BadValueError(1, f"'{words[1]}' is neither yes, no nor above", hint)
+    def read(words: Sequence[str]) -> bool | str | dict[str, int]:
+        hint = f"Write for example `{words[0]} above 1000/s`, or `{words[0]} always`."
+        word = words[1] if len(words) > 1 else ""
+        if word.endswith("/s") or (word.lower() in {"above", "always"} and not word.islower()):
+            raise BadValueError(1, f"'{word}' is neither yes, no, always nor above", hint)
         if list(words[1:2]) != ["above"]:
             if len(words) > 2:
                 raise BadValueError(2, f"{words[0]} {words[1]} takes no further word", hint)
-            return flag(words)
+            return word if word == "always" else flag(words)
         if len(words) < 3 or not words[2].endswith("/s"):
             raise BadValueError(len(words) - 1, "above needs a rate per second", hint)
         return {"above": to_int(words[2].removesuffix("/s"), 2, 1, high)}

@@ -68,6 +68,8 @@ class Shape(Enum):
     """The device's name: with its index, a saved ruleset would not load while it is missing."""
     CONNECTION = "{address} . inet_service . {address} . inet_service"
     FLOW = f"inet_proto . {CONNECTION}"
+    ANSWER = "{ip} saddr . tcp sport . @th,64,16"
+    """A client, and the upper half of its acknowledgement number. It has no name as a type."""
 
 
 @final
@@ -87,11 +89,12 @@ class Container(Struct, frozen=True):
     def declaration(self) -> str:
         """Return the line that declares it."""
         address = "ipv4_addr" if self.family is Family.INET else "ipv6_addr"
-        kind = self.shape.value.format(address=address)
+        kind = self.shape.value.format(address=address, ip=ip_of(self.family))
         if self.verdicts:
             return f"map {self.name} {{ type {kind} : verdict; }}"
+        word = "typeof" if self.shape is Shape.ANSWER else "type"
         options = f" {self.dynamic};" if self.dynamic else ""
-        return f"set {self.name} {{ type {kind};{options} }}"
+        return f"set {self.name} {{ {word} {kind};{options} }}"
 
     def element(self, key: ServiceKey) -> str:
         """Return the text of *key* as an element."""
@@ -107,7 +110,7 @@ class Container(Struct, frozen=True):
                 return f"{format_address(key.address)} . {key.port}"
             case Shape.ADDRESS:
                 return format_address(key.address)
-            case Shape.FAMILY | Shape.MAC | Shape.DEVICE | Shape.CONNECTION | Shape.FLOW:
+            case _:
                 raise ValueError(f"no ruleset has elements of the set {self.name}")
 
     def holds(self, key: ServiceKey) -> bool:
@@ -152,12 +155,15 @@ def _of_family(family: Family) -> tuple[Container, ...]:
         verdicts("syn_any", Shape.ADDRESS, "the map of SYN cookies"),
         members("cookie_port", Shape.PORT, "the set behind SYN cookies"),
         members("cookie_any", Shape.ADDRESS, "the set behind SYN cookies"),
+        verdicts("mss_port", Shape.PORT, "the map of SYN cookies"),
+        verdicts("mss_any", Shape.ADDRESS, "the map of SYN cookies"),
         members("direct", Shape.PORT, "the exceptions from SYN cookies"),
         *dynamic("syn_rate", _expiring(FLOOD_TIMEOUT)),
         *dynamic("syn_flood", _expiring(FLOOD_TIMEOUT)),
         *dynamic("syn_sent", _expiring(COOKIE_TIMEOUT)),
         *dynamic("syn_count", "flags dynamic"),
         Container(f"stale{digit}", Shape.CONNECTION, family, dynamic=_expiring(FLOOD_TIMEOUT)),
+        Container(f"tried{digit}", Shape.ANSWER, family, dynamic=_expiring(COOKIE_TIMEOUT)),
         verdicts("tcp_port", Shape.PORT, "the defence against stray TCP segments"),
         verdicts("tcp_any", Shape.ADDRESS, "the defence against stray TCP segments"),
         members("udp", Shape.ADDRESS, "the defence against UDP", Protocol.UDP),
@@ -184,6 +190,11 @@ def _of_family(family: Family) -> tuple[Container, ...]:
 def family_digit(family: Family) -> str:
     """Return the suffix of names that belong to *family*: ``4`` or ``6``."""
     return "4" if family is Family.INET else "6"
+
+
+def ip_of(family: Family) -> str:
+    """Return nft's name for the IP header of *family*."""
+    return "ip" if family is Family.INET else "ip6"
 
 
 CONTAINERS: Final = {

@@ -164,11 +164,6 @@ class Ruleset(Struct, frozen=True):
             part.used for part in parts
         )
 
-    @property
-    def resets(self) -> bool:
-        """Whether it removes TCP options from packets, which kernels before 5.18 cannot do."""
-        return self.strips_toa or self.cookies.used
-
     def elements(self) -> dict[Slot, str]:
         """Return the elements of all maps and sets, with their targets."""
         found = {slot_of(key): source.chain(key.family) for key, source in self.services.items()}

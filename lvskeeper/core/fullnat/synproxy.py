@@ -14,7 +14,7 @@ from typing import Final, final
 
 from msgspec import Struct, field
 
-from lvskeeper.core.fullnat import cookie_rules
+from lvskeeper.core.fullnat import cookie_repairs, cookie_rules
 from lvskeeper.core.fullnat.nft_parts import (
     CONTAINERS,
     COOKIE_TIMEOUT,
@@ -25,6 +25,7 @@ from lvskeeper.core.fullnat.nft_parts import (
     Chain,
     Container,
     Rule,
+    Shape,
     Slot,
     every_port,
     family_digit,
@@ -34,6 +35,9 @@ from lvskeeper.kernel_names import numbered
 
 MSS: Final = {Family.INET: 1460, Family.INET6: 1440}
 """Bytes. Segment size that clients are offered if the server's is unknown: an Ethernet's."""
+
+NARROW_MSS: Final = 1220
+"""Bytes. Segments of this size fit an MTU of 1,280 in both families."""
 
 WSCALE: Final = 7
 """Window scale if the server's is unknown: a Linux server with 6 MiB of ``tcp_rmem``.
@@ -53,12 +57,12 @@ HOOKS: Final = tuple(
 )
 """The maps and sets that stay as long as the hooks do."""
 
-NOTED: Final = tuple(
+OTHER_SETS: Final = tuple(
     name
     for name, container in CONTAINERS.items()
-    if container.dynamic and name.startswith(("syn_", "stale"))
+    if name.startswith(("mss_", "stale", "tried"))
+    or (container.dynamic and name.startswith("syn_"))
 )
-"""The sets that the rules fill."""
 
 
 @final
@@ -74,6 +78,10 @@ class SynProxy(Struct, frozen=True, order=True):
     sack: bool = True
     above: int = 0
     """SYNs a second above which the service gets cookies; 0 for always."""
+    total: int = 0
+    """The same for all services with this value together; 0 for no such limit."""
+    server_mss: int = NARROW_MSS
+    """Largest segment that the real server may send."""
 
     def __post_init__(self) -> None:
         if not MSS_LIMITS[0] <= self.mss <= MSS_LIMITS[1]:
@@ -88,17 +96,26 @@ class SynProxy(Struct, frozen=True, order=True):
         reference = " ".join(("synproxy", str(self.mss), str(self.wscale), *sorted(flags)))
         return Rule(text, (reference,))
 
-    def chains(self, family: Family, *, every_port: bool) -> tuple[Chain, ...]:
-        """Return the chains for services of *family*; their packets go to the last one."""
+    def names(self, family: Family, *, every_port: bool) -> tuple[str, str]:
+        """Return the chain that sends cookies, and the one that the service's packets go to."""
         words = (f"syn{family_digit(family)}.{self.mss}-{self.wscale}", *self._flags())
         name = "-".join(words) + ("-any" if every_port else "")
-        cookies = cookie_rules.answering(name, self.statement(), family, every_port=every_port)
-        if not self.above:
-            return (cookies,)
-        rated = f"{name}-above{self.above}"
-        return cookies, cookie_rules.deciding(
-            rated, self.above, name, family, every_port=every_port
+        rate = f"-above{self.above}" if self.above else ""
+        return name, name + rate + (f"-of{self.total}" if self.total else "")
+
+    def chains(self, family: Family, *, every_port: bool, modern: bool) -> Iterator[Chain]:
+        """Yield the chains for services of *family*."""
+        name, first = self.names(family, every_port=every_port)
+        yield cookie_repairs.opening(family, self.server_mss, modern=modern)
+        yield cookie_rules.answering(
+            name, self.statement(), family, every_port=every_port, modern=modern
         )
+        if self.total:
+            yield cookie_rules.sharing(self.total)
+        if self.above:
+            yield cookie_rules.deciding(
+                first, self.above, self.total, name, family, every_port=every_port
+            )
 
     def _flags(self) -> list[str]:
         flags = ["timestamp"] if self.timestamp else []
@@ -151,12 +168,12 @@ class Cookies(Struct, frozen=True):
     """
     hooked: bool = False
     """Whether the hooks exist even without services."""
-    strip: bool = True
-    """Whether to remove the timestamp from the ACK that ends the handshake with a real server.
+    modern: bool = True
+    """Whether nft (1.0.3) and the kernel have what the resets of old connections need."""
+    is_liberal: bool = False
+    """Whether conntrack accepts any ACK as a part of an old connection from the same port.
 
-    The kernel writes a wrong echo into it. Linux 6.15 and newer drop such an ACK. A protocol in
-    which the server speaks first would then start a second late. On kernels that cannot remove the
-    option, the rules also do not reset a server's stale connection.
+    It must then see the SYNs of all services, because a SYN replaces that connection.
     """
     in_flood: bool = False
     """Whether a service with a rate sends cookies at present."""
@@ -178,7 +195,8 @@ class Cookies(Struct, frozen=True):
 
     def containers(self) -> tuple[Container, ...]:
         """Return the maps and sets."""
-        return tuple(CONTAINERS[name] for name in (*HOOKS, *NOTED)) if self.used else ()
+        every = (CONTAINERS[name] for name in (*HOOKS, *OTHER_SETS) if self.used)
+        return tuple(one for one in every if self.modern or one.shape is not Shape.ANSWER)
 
     def chains(self) -> tuple[Chain, ...]:
         """Return the chains of the options in use, and the chains with hooks."""
@@ -188,11 +206,17 @@ class Cookies(Struct, frozen=True):
         answering = dict.fromkeys(
             chain
             for family, whole, proxy in kinds
-            for chain in proxy.chains(family, every_port=whole)
+            for chain in proxy.chains(family, every_port=whole, modern=self.modern)
         )
         sends = self.in_flood or any(not proxy.above for _, _, proxy in kinds)
-        sending = cookie_rules.sending_chains(modern=self.strip) if sends else ()
-        return (_KEEP, *answering, *cookie_rules.lasting_chains(modern=self.strip), *sending)
+        return (
+            _KEEP,
+            *cookie_rules.common_chains(modern=self.modern),
+            *answering,
+            cookie_rules.ARRIVING,
+            *cookie_repairs.lasting_chains(),
+            *(cookie_repairs.sending_chains(modern=self.modern) if sends else ()),
+        )
 
     def changes_rates(self, new: Cookies) -> bool:
         """Return whether a service has another rate in *new*; a set element keeps its old rate."""
@@ -208,16 +232,21 @@ class Cookies(Struct, frozen=True):
 
     def elements_of(self, keys: Iterable[ServiceKey]) -> Iterator[tuple[Slot, str]]:
         """Return the elements for *keys*."""
-        names: dict[tuple[Family, str, SynProxy], str] = {}
+        targets: dict[tuple[Family, str, SynProxy], tuple[str, str]] = {}
         for key in keys:
             digit, kind = family_digit(key.family), "port" if key.port else "any"
             options = None if key in self.serverless else self.proxied.get(key)
             if options is not None:
                 answer = (key.family, kind, options)
-                if answer not in names:
-                    names[answer] = options.chains(key.family, every_port=not key.port)[-1].name
-                yield Slot(f"syn_{kind}{digit}", key), names[answer]
-            if options is not None and not options.above:
+                if answer not in targets:
+                    targets[answer] = (
+                        options.names(key.family, every_port=not key.port)[-1],
+                        cookie_repairs.opening(key.family, options.server_mss, modern=False).name,
+                    )
+                arriving, opening = targets[answer]
+                yield Slot(f"syn_{kind}{digit}", key), arriving
+                yield Slot(f"mss_{kind}{digit}", key), opening
+            if options is not None and not (options.above or self.is_liberal):
                 yield Slot(f"cookie_{kind}{digit}", key), MEMBER
             elif key.port and every_port(key) in self.proxied:
                 yield Slot(f"direct{digit}", key), MEMBER

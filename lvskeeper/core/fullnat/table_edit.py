@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from lvskeeper.core.fullnat.nft_parts import is_tcp
 from lvskeeper.core.fullnat.pools import Pool
 from lvskeeper.core.fullnat.ruleset import MAPS, Ruleset, Source, covering
-from lvskeeper.core.fullnat.synproxy import HOOKS, NOTED, Cookies, SynProxy, exempt
+from lvskeeper.core.fullnat.synproxy import HOOKS, OTHER_SETS, Cookies, SynProxy, exempt
 from lvskeeper.core.fullnat.table_content import Content
 from lvskeeper.core.ipvs.types import Family, ServiceKey
 from lvskeeper.units import Address, parse_address
@@ -37,7 +37,7 @@ def read_translation(content: Content | None) -> Translation:
         return Translation()
     local: dict[ServiceKey, tuple[Address, ...]] = {}
     cookies: dict[ServiceKey, SynProxy] = {}
-    own = content.containers <= {*MAPS, *HOOKS, *NOTED} and not content.unknown
+    own = content.containers <= {*MAPS, *HOOKS, *OTHER_SETS} and not content.unknown
     for slot, target in content.elements.items():
         if slot.container in MAPS and target.startswith("lip"):
             local[slot.key] = _addresses(content, target)
@@ -56,8 +56,8 @@ def _addresses(content: Content, chain: str) -> tuple[Address, ...]:
 def _cookie_options(chain: str) -> SynProxy:
     """Return the options in the name of a chain: ``syn4.1460-7-timestamp-sack-perm``."""
     mss, wscale, *flags = chain.partition(".")[2].split("-")
-    above = int(chain.partition("-above")[2] or 0)
-    return SynProxy(int(mss), int(wscale), "timestamp" in flags, "sack" in flags, above)
+    rates = (int(flag.removeprefix("above")) for flag in flags if flag.startswith("above"))
+    return SynProxy(int(mss), int(wscale), "timestamp" in flags, "sack" in flags, next(rates, 0))
 
 
 def ruleset_of(translation: Translation, services: Iterable[ServiceKey]) -> Ruleset:

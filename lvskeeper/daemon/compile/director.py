@@ -378,8 +378,14 @@ def _syn_proxy(server: VirtualServer, defs: GlobalDefs) -> SynProxySpec:
         wscale=_number(server.syn_proxy_wscale, defs.syn_proxy_wscale),
         timestamp=first(server.syn_proxy_timestamp, defs.syn_proxy_timestamp, default=True),
         sack=first(server.syn_proxy_sack, defs.syn_proxy_sack, default=True),
-        above=server.syn_proxy.above if isinstance(server.syn_proxy, SynRate) else 0,
+        above=_syn_rate(server),
     )
+
+
+def _syn_rate(server: VirtualServer) -> int | None:
+    if isinstance(server.syn_proxy, SynRate):
+        return server.syn_proxy.above
+    return 0 if server.syn_proxy == "always" else None
 
 
 def _number(*given: int | Literal["auto"] | None) -> int | None:

@@ -26,7 +26,7 @@ from lvskeeper.daemon.director.addresses.lip_usage import LipUsageMonitor
 from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component
-from lvskeeper.daemon.director.base.conntrack_size import wanted_entries
+from lvskeeper.daemon.director.base.conntrack_size import expected_entries, wanted_entries
 from lvskeeper.daemon.director.base.shared_machine import own_entries, own_servers
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, needs_ipvs
 from lvskeeper.daemon.director.base.steps import Steps
@@ -311,6 +311,8 @@ class Reconciler:
 
     async def _prepare_ruleset(self, spec: DirectorSpec) -> None:
         self.nft_ruleset.own = await asyncio.to_thread(machine_addresses)
+        if any(virtual.syn_proxy for virtual in spec.virtual_servers):
+            self.nft_ruleset.entries = await asyncio.to_thread(expected_entries, spec)
         await self.nft_ruleset.prepare(spec)
 
     async def _add_before_table(self, spec: DirectorSpec, table: IpvsTable) -> None:

@@ -10,6 +10,7 @@ from lvskeeper.daemon.director.base.component import Job
 from lvskeeper.daemon.director.reconciler import Reconciler
 from lvskeeper.daemon.director.services.overrides import OVERRIDE_INTERVAL
 from lvskeeper.daemon.runtime.time_slice import in_step
+from lvskeeper.kernel.conntrack.table_size import entry_limit
 from lvskeeper.kernel.nft.watch import RulesetWatch
 
 SECOND_POLL_DELAY: Final = 0.2
@@ -131,7 +132,7 @@ class Upkeep:
             ("sysctls", self._check_sysctls),
             ("LIPs", self._restore_lips),
             ("virtual addresses", reconciler.vips.check),
-            ("TCP options", self._offer_tcp_options),
+            ("options of SYN cookies", self._adjust_cookies),
             ("state file", self._save_changes),
         ):
             yield Job(name, work, SLOW_TURN_INTERVAL, when=is_steady)
@@ -196,12 +197,14 @@ class Upkeep:
     async def _restore_lips(self) -> None:
         await self._reconciler.addresses.add(self._reconciler.spec.pools)
 
-    async def _offer_tcp_options(self) -> None:
-        """Let SYN cookies offer the options that the checks have measured."""
+    async def _adjust_cookies(self) -> None:
+        """Let SYN cookies follow the options that the checks measure, and conntrack's table."""
         reconciler = self._reconciler
         options, ruleset = reconciler.server_tcp_options, reconciler.nft_ruleset
-        if options.changed and not reconciler.client.traits.native_fullnat:
+        is_resized = bool(ruleset.cookies.proxied) and entry_limit() not in {0, ruleset.entries}
+        if (options.changed or is_resized) and not reconciler.client.traits.native_fullnat:
             async with reconciler.changing:
+                ruleset.entries = entry_limit() or ruleset.entries
                 ruleset.measured = options.measured(reconciler.spec)
                 await ruleset.prune(reconciler.spec, frozenset())
 

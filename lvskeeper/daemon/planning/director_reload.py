@@ -14,6 +14,7 @@ from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.core.ipvs.types import DestKey, Entry, ServiceKey
+from lvskeeper.daemon.director.base.conntrack_size import expected_entries
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
     entries,
@@ -181,7 +182,7 @@ def _address_lists(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
 
 
 def _ruleset(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
-    before, after = ruleset_of(old), ruleset_of(new)
+    before, after = (ruleset_of(spec, entries=expected_entries(spec)) for spec in (old, new))
     found = expected_content(before)
     if found is None and after.used:
         yield Change(f"add nftables ruleset: {summary(after)}", Effect.IN_PLACE, "rules")

@@ -16,6 +16,7 @@ from lvskeeper.core.ipvs.diff import diff
 from lvskeeper.core.ipvs.overrides import Orders
 from lvskeeper.core.ipvs.types import DestKey, ServiceKey
 from lvskeeper.daemon.director.access.access_table import policy_of, read_names
+from lvskeeper.daemon.director.base.conntrack_size import expected_entries
 from lvskeeper.daemon.director.base.desired_addresses import bound_vips, placed_lips, unwanted_lips
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
@@ -164,7 +165,8 @@ def _unannounced(virtual: VirtualServerSpec) -> Iterator[Change]:
 def _ruleset(
     spec: DirectorSpec, served: AbstractSet[ServiceKey], own: AbstractSet[Address] = frozenset()
 ) -> list[Change]:
-    wanted = ruleset_of(spec, own=own)
+    entries = expected_entries(spec)
+    wanted = ruleset_of(spec, own=own, entries=entries)
     try:
         found = asyncio.run(_read_ruleset())
     except OperatorError:
@@ -172,7 +174,7 @@ def _ruleset(
             raise
         return []
     if found is not None and found.containers & {"one_way_port4", "one_way_port6"}:
-        wanted = ruleset_of(spec, tracked=True, own=own)
+        wanted = ruleset_of(spec, tracked=True, own=own, entries=entries)
     wanted = adopting(serving_only(wanted, served), found)
     impact = Effect.IN_PLACE
     if found is None and wanted.used:

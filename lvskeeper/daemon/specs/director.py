@@ -104,8 +104,13 @@ class SynProxySpec(Struct, frozen=True, omit_defaults=True):
     timestamp: bool = True
     """Without timestamps stock kernels offer neither window scale nor SACK."""
     sack: bool = True
-    above: int = 0
-    """SYNs a second above which the service gets cookies; 0 for always."""
+    above: int | None = 0
+    """SYNs a second above which the service gets cookies; ``None`` computes it, 0 is always."""
+
+    @property
+    def is_always(self) -> bool:
+        """Whether each client gets a cookie."""
+        return self.above == 0
 
 
 @final

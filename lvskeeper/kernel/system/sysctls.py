@@ -18,9 +18,6 @@ from lvskeeper.sysctl_command import dotted
 
 ROOT: Final = Path("/proc/sys")
 
-CONNTRACK_MINIMUM: Final = 262144
-"""The kernel's default of ``nf_conntrack_max`` on machines with more than 4 GiB."""
-
 STRICT: Final = 1
 """``rp_filter``: replies to the source must leave by the interface that received the packet."""
 
@@ -183,7 +180,9 @@ SHORT_TAKEOVER: Final = Requirement(
 """The peer sends no entries in its first seconds as master. The master that stays has then missed
 data, and conntrack would call each packet that acknowledges it invalid."""
 
-REUSED_PORTS: Final = Requirement(LIBERAL, 0, "a client of `syn_proxy` hangs if it reuses a port")
+REUSED_PORTS: Final = Requirement(
+    LIBERAL, 0, "a client of `syn_proxy always` hangs if it reuses a port"
+)
 """The entry of its earlier connection would accept the answer to the cookie."""
 
 

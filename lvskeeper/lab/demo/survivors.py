@@ -74,10 +74,12 @@ class Survivors:
         return active
 
     def _write(self, *, synced: bool) -> None:
-        """Write both files, without a `syn_proxy` rate: slowly opened connections would miss it."""
+        """Write both files, with cookies for all: slowly opened connections would get none."""
         self.site.write(synced=synced)
         for daemon in self.site.pair.daemons.values():
-            daemon.file.write_text(re.sub(r"syn_proxy .*", "syn_proxy", daemon.file.read_text()))
+            daemon.file.write_text(
+                re.sub(r"syn_proxy .*", "syn_proxy always", daemon.file.read_text())
+            )
 
     def _with(self) -> Mapping[str, int]:
         self.stage.open(

@@ -30,7 +30,7 @@ class SynProxyMismatch(Event, frozen=True):
 
 @final
 class SynCookiesOn(Event, frozen=True):
-    """A service gets more SYNs than ``syn_proxy above`` allows, so it answers with cookies."""
+    """A service gets more SYNs than the rate of its ``syn_proxy``, so it answers with cookies."""
 
     NAME: ClassVar = "syn_cookies_on"
     LEVEL: ClassVar = Level.NOTICE
@@ -40,7 +40,7 @@ class SynCookiesOn(Event, frozen=True):
 
 @final
 class SynCookiesOff(Event, frozen=True):
-    """The connections of a service with ``syn_proxy above`` are ordinary again."""
+    """The connections of a service with ``syn_proxy`` are ordinary again."""
 
     NAME: ClassVar = "syn_cookies_off"
     LEVEL: ClassVar = Level.NOTICE

@@ -233,7 +233,8 @@ def _cookies_of(virtual: VirtualView, delay: float) -> str:
     if (cookies := virtual.cookies) is None:
         return "yes" if virtual.syn_proxy else ""
     since = format_age(cookies.for_seconds + delay)
-    return f"{'yes' if cookies.on else 'no'} for {since}, {cookies.answered} SYNs"
+    rate = f", above {cookies.above}/s" if cookies.above else ""
+    return f"{'yes' if cookies.on else 'no'} for {since}, {cookies.answered} SYNs{rate}"
 
 
 def virtual_state_text(virtual: VirtualView) -> str:

@@ -304,6 +304,16 @@ class CookiesView(Struct, frozen=True):
     """SYNs per second above which it sends cookies; 0 for always."""
     xdp: bool = False
     """Whether XDP answers most of its SYNs."""
+    total: int = 0
+    """SYNs per second of all virtual servers with a computed rate, above which it does too."""
+    is_busy: bool = False
+    """Whether it is above a computed rate, but no flood of forged SYNs has been seen."""
+
+    @property
+    def limits(self) -> str:
+        """Its rates, in words that follow "above"."""
+        shared = f", or {self.total} at all virtual servers" if self.total else ""
+        return f"{self.above} SYNs a second{shared}"
 
 
 @final
@@ -360,7 +370,8 @@ class VirtualView(Struct, frozen=True):
     @property
     def flooded(self) -> bool:
         """Whether it sends SYN cookies because more SYNs arrive than its limit."""
-        return self.cookies is not None and self.cookies.on and bool(self.cookies.above)
+        cookies = self.cookies
+        return cookies is not None and cookies.on and bool(cookies.above) and not cookies.is_busy
 
     @property
     def state(self) -> str:

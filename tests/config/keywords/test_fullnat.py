@@ -48,17 +48,18 @@ def syn_proxy(body: str, shared: str = "") -> SynProxySpec | None:
 
 def test_syn_proxy_follows_the_real_servers_unless_configured() -> None:
     assert syn_proxy("") is None
-    assert syn_proxy("syn_proxy") == SynProxySpec(None, None, timestamp=True, sack=True)
+    assert syn_proxy("syn_proxy") == syn_proxy("syn_proxy on") == SynProxySpec(above=None)
+    assert syn_proxy("syn_proxy always") == SynProxySpec(None, None, timestamp=True, sack=True)
     own = "syn_proxy\nsyn_proxy_mss 1400\nsyn_proxy_wscale 9\nsyn_proxy_sack no"
-    assert syn_proxy(own) == SynProxySpec(1400, 9, timestamp=True, sack=False)
+    assert syn_proxy(own) == SynProxySpec(1400, 9, timestamp=True, sack=False, above=None)
 
 
 def test_a_virtual_server_overrides_the_defaults_of_all() -> None:
     shared = "syn_proxy_mss 1400\nsyn_proxy_wscale 8\nsyn_proxy_sack no"
     assert syn_proxy("", shared) is None
-    assert syn_proxy("syn_proxy", shared) == SynProxySpec(1400, 8, sack=False)
+    assert syn_proxy("syn_proxy", shared) == SynProxySpec(1400, 8, sack=False, above=None)
     own = "syn_proxy\nsyn_proxy_mss auto\nsyn_proxy_wscale 7\nsyn_proxy_sack"
-    assert syn_proxy(own, shared) == SynProxySpec(None, 7, sack=True)
+    assert syn_proxy(own, shared) == SynProxySpec(None, 7, sack=True, above=None)
 
 
 def test_the_rate_of_a_flood_is_for_all() -> None:

@@ -152,11 +152,11 @@ def test_a_pool_that_moves_with_the_vips_is_fine() -> None:
     assert diagnose(text) == []
 
 
-@pytest.mark.parametrize("rate", ["", "above 5000/s"])
+@pytest.mark.parametrize("rate", ["always", "", "above 5000/s"])
 def test_a_delay_for_fullnat_behind_permanent_cookies_is_reported(rate) -> None:
     served = SERVED.replace("protocol TCP", f"protocol TCP\nsyn_proxy {rate}")
     text = block(f"{LINK}{PEER}copy_after 1") + instance("A", "10.9.0.10", "10.9.0.11") + served
-    assert diagnose(text) == ([] if rate else [(Code.STATE_SYNC, "copy_after")])
+    assert diagnose(text) == ([(Code.STATE_SYNC, "copy_after")] if rate == "always" else [])
 
 
 def test_a_delay_in_a_cluster_is_reported() -> None:

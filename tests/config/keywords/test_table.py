@@ -199,6 +199,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("client_rate", "50/s", (50, "second")),
         ("client_refusal", "drop", "drop"),
         ("syn_proxy", "off", False),
+        ("syn_proxy", "always", "always"),
         ("syn_proxy", "above 1000/s", SynRate(1000)),
         *PROTECTION,
         (

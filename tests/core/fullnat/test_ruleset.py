@@ -99,7 +99,7 @@ DEFENCES = Defences.of(
         ("changes", changes(FULL, MOVED)),
         ("ranged", render(RANGED)),
         ("cookies", render(Ruleset(cookies=COOKIES))),
-        ("hooks", render(Ruleset(cookies=Cookies(hooked=True, strip=False)))),
+        ("hooks", render(Ruleset(cookies=Cookies(hooked=True, modern=False)))),
         ("defences", render(Ruleset(defences=DEFENCES))),
     ],
 )

@@ -26,8 +26,8 @@ def service(number: int) -> str:
     return (
         f"local_address_group lips{number} {{\n10.9.{number}.1 back{number}\n}}\n"
         f"virtual_server 198.51.100.{number} 80 {{\nprotocol TCP\nlb_kind FNAT\n"
-        f"laddr_group_name lips{number}\ndeny 203.0.113.{number}\nvip_bind_dev lo\nsyn_proxy\n"
-        f"proxy_protocol v2\ntoa\nreal_server 10.9.{number}.11 80 {{\n}}\n}}\n"
+        f"laddr_group_name lips{number}\ndeny 203.0.113.{number}\nvip_bind_dev lo\n"
+        f"syn_proxy always\nproxy_protocol v2\ntoa\nreal_server 10.9.{number}.11 80 {{\n}}\n}}\n"
     )
 
 

@@ -113,12 +113,12 @@ def test_no_new_connection_fails_when_a_real_server_dies(tmp_path):
         (Service("FNAT"), moves("silent")),
         (Service("FNAT", ipv6=True), moves("refuses")),
         (Service("FNAT"), moves("icmp")),
-        (Service("FNAT", "syn_proxy", greets=True), moves("silent")),
+        (Service("FNAT", "syn_proxy always", greets=True), moves("silent")),
         # The answer needs the whole question: a client that is woken must not lose its first byte.
-        (Service("FNAT", "syn_proxy"), moves("silent")),
+        (Service("FNAT", "syn_proxy always"), moves("silent")),
         (Service("DR"), moves("silent")),
         (Service("NAT", "quorum 3"), short_silence),
-        (Service("FNAT", "syn_proxy", greets=True), all_refuse),
+        (Service("FNAT", "syn_proxy always", greets=True), all_refuse),
         (Service("NAT", check=PASSING_CHECK), all_refuse),
         (Service("NAT", check=PASSING_CHECK), probes_stay_unseen),
     ])  # fmt: skip
@@ -158,13 +158,14 @@ def test_a_closed_port_of_a_group_costs_only_its_own_clients(tmp_path):
 @pytest.mark.parametrize("ipv6", [False, True], ids=["IPv4", "IPv6"])
 def test_with_each_feature(tmp_path, how, ipv6):
     features = (
-        ("NAT", ""), ("NAT", "syn_proxy"), ("NAT", "lb_algo mh\nmh-port"), ("FNAT", "lb_algo wlc"),
-        ("FNAT", "syn_proxy"), ("FNAT", "syn_proxy above 1000/s"), ("FNAT", "toa"),
+        ("NAT", ""), ("NAT", "syn_proxy always"), ("NAT", "lb_algo mh\nmh-port"),
+        ("FNAT", "lb_algo wlc"),
+        ("FNAT", "syn_proxy always"), ("FNAT", "syn_proxy above 1000/s"), ("FNAT", "toa"),
         ("FNAT", "proxy_protocol v2"), ("FNAT", "fast_path"), ("FNAT", "delay_loop 60"),
         ("NAT", "inhibit_on_failure"), ("FNAT", "on_server_down reset\nslow_start 5\nlb_algo wrr"),
     )  # fmt: skip
     scenarios = [(Service(method, lines, ipv6), moves(how)) for method, lines in features]
-    scenarios.append((Service("FNAT", "syn_proxy", ipv6, greets=True), moves(how)))
+    scenarios.append((Service("FNAT", "syn_proxy always", ipv6, greets=True), moves(how)))
     play(tmp_path, scenarios)
 
 
@@ -175,7 +176,7 @@ def test_a_client_of_syn_proxy_may_retransmit_while_it_is_moved(tmp_path):
             return await moves("silent", seconds=0.5, rate=400)(service, daemon, lab)
 
     turn = asyncio.Lock()
-    services = (Service(method, "syn_proxy", ipv6=True) for method in ("NAT", "FNAT") * 2)
+    services = (Service(method, "syn_proxy always", ipv6=True) for method in ("NAT", "FNAT") * 2)
     play(tmp_path, [(service, in_turn) for service in services])
 
 

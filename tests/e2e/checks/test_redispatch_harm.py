@@ -86,8 +86,8 @@ def test_servers_that_all_fail_or_are_overloaded(tmp_path):
     play(tmp_path, [
         # Its verdict must come while the kernel still notes the SYNs of the first clients.
         (Service("NAT", "delay_loop 2"), all_silent),
-        (Service("FNAT", "syn_proxy", greets=True), all_silent),
-        (Service("FNAT", "syn_proxy\ndefence_tcp_drop", greets=True), all_silent),
+        (Service("FNAT", "syn_proxy always", greets=True), all_silent),
+        (Service("FNAT", "syn_proxy always\ndefence_tcp_drop", greets=True), all_silent),
         (Service("FNAT"), all_silent_for_a_moment),
         (Service("FNAT"), queue_is_full),
         (Service("NAT", check=PASSING_CHECK), overloaded),
@@ -103,7 +103,7 @@ def test_a_dead_daemon_costs_a_refused_client_one_second(tmp_path):
         assert visits.longest < MAX_WAIT, str(visits)
         return visits
 
-    services = Service("NAT"), Service("FNAT"), Service("FNAT", "syn_proxy", greets=True)
+    services = Service("NAT"), Service("FNAT"), Service("FNAT", "syn_proxy always", greets=True)
     play(tmp_path, [(service, refuses) for service in services])
 
 
@@ -266,7 +266,7 @@ def test_beside_a_firewall(tmp_path, name):
 
     scenarios = [
         (Service(method, lines, greets=bool(lines)), moves(how))
-        for method, lines in (("NAT", ""), ("FNAT", ""), ("FNAT", "syn_proxy"))
+        for method, lines in (("NAT", ""), ("FNAT", ""), ("FNAT", "syn_proxy always"))
         for how in ("refuses", "silent", "icmp")
     ]
     play(tmp_path, [*scenarios, (Service("DR"), moves("silent"))], prepare=load)

@@ -55,7 +55,7 @@ RESET = "on_server_down reset"
 STREAMS = (
     Service(VIPS4[0], 80, "TCP", f"lb_kind NAT\n{RESET}"),
     Service(VIPS4[0], 81, "TCP", f"{FNAT}\n{RESET}"),
-    Service(VIPS4[0], 82, "TCP", f"{FNAT}\nsyn_proxy\n{RESET}"),
+    Service(VIPS4[0], 82, "TCP", f"{FNAT}\nsyn_proxy always\n{RESET}"),
     Service(VIPS4[0], 83, "TCP", "lb_kind NAT\ninhibit_on_failure", RESET),
     Service(VIPS4[1], 80, "TCP", f"lb_kind DR\n{RESET}"),
     Service(VIPS6[0], 80, "TCP", f"{FNAT}\n{RESET}"),

@@ -49,7 +49,7 @@ QUICK: Final = 1.0
 ANSWERED: Final = 2.0
 """Seconds after which a server's answer will not come."""
 WAIT_TIMEOUT: Final = 90.0
-COOKIES: Final = "syn_proxy\n"
+COOKIES: Final = "syn_proxy always\n"
 MODULES: Final = (
     "ip_vs_rr",
     "nft_chain_nat",

@@ -436,7 +436,7 @@ async def test_a_shaper_sees_marks_and_classes(site):
 
 @WITH_IPVS
 async def test_connections_behind_cookies_take_the_kernels_path(site):
-    await site.configure(twin_services(VIP, 92, f"{FNAT}\nsyn_proxy"))
+    await site.configure(twin_services(VIP, 92, f"{FNAT}\nsyn_proxy always"))
     before = await site.counters()
     async with Twins(site.lab.client, VIP, 92) as twins:
         await asyncio.sleep(6)

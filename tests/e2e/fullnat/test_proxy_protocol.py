@@ -76,7 +76,7 @@ SERVICES: Final = (
     Service(rs.NGINX, FULLNAT + HEADER, CHECK),
     Service(rs.HAPROXY, "lb_kind NAT\n" + HEADER, CHECK),
     Service(rs.GREETER, FULLNAT + HEADER + "toa\n", "TCP_CHECK {\nconnect_timeout 20\n}\n"),
-    Service(rs.COOKIES, FULLNAT + HEADER + "syn_proxy\n"),
+    Service(rs.COOKIES, FULLNAT + HEADER + "syn_proxy always\n"),
     Service(CLOSED, FULLNAT + HEADER),
     Service(rs.PLAIN, FULLNAT + "toa\n", CHECK),
 )

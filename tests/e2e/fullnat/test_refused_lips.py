@@ -30,7 +30,7 @@ def problems(site):
     [
         (4, "", "reject with tcp reset", "connection refused"),
         (6, "", "reject", "connection refused"),
-        (4, "syn_proxy", "drop", "no answer"),
+        (4, "syn_proxy always", "drop", "no answer"),
     ],
     ids=["reset", "icmp", "drop"],
 )

@@ -40,10 +40,8 @@ def failing(connections):
     return {case: answer for case, answer in answers.items() if answer != case[0].server}
 
 
-def end(sock, how, *, is_proxied):
-    if how is RESET and is_proxied:
-        sock.send(how)  # the kernel's SYN proxy gives the reset a wrong sequence number
-    elif how is not None:
+def end(sock, how):
+    if how is not None:
         assert talk(sock, how) == {CLOSE: "closed", RESET: "ConnectionResetError"}[how]
     sock.close()
 
@@ -54,14 +52,14 @@ def survivors(site, services):
     for variant in (it for it in services if it.protocol == "TCP"):
         for ending, how in itertools.product((0, 1), (CLOSE, RESET, None)):
             both = site.crossed(variant)
-            end(both[ending], how, is_proxied=variant.keyword == "syn_proxy")
+            end(both[ending], how)
             left[variant, ending, how] = both[1 - ending]
     return left
 
 
 @pytest.mark.parametrize(
     "keywords",
-    [("syn_proxy", "toa", "proxy_protocol v2", "redispatch"), ("fast_path",)],
+    [("syn_proxy always", "toa", "proxy_protocol v2", "redispatch"), ("fast_path",)],
     ids=["features", "fast_path"],
 )
 def test_both_connections_work_and_the_end_of_one_spares_the_other(tmp_path, keywords):
@@ -110,7 +108,7 @@ def test_a_stream_lasts_without_its_client_and_a_removed_service_does_no_harm(tm
 
 
 def test_both_connections_survive_a_fail_over_and_spare_each_other_after_it(tmp_path):
-    services = variants("syn_proxy")
+    services = variants("syn_proxy always")
     with SharedSite(tmp_path, [FIRST, SECOND], services).running() as site:
 
         def has_copies():
@@ -142,6 +140,6 @@ def test_both_connections_survive_a_fail_over_and_spare_each_other_after_it(tmp_
             copy = both.pop((variant, how))
             newer[variant, how] = site.connect(variant, VIPS[1], copy.getsockname()[1])
             assert talk(copy) == variant.server
-            end(copy, how, is_proxied=True)  # beside `syn_proxy`, each copy passes that proxy
+            end(copy, how)  # beside `syn_proxy`, each copy passes that proxy
         keep_silent(site, SECOND, streams[0])
         assert failing(newer | {case: both[case] for case in both if case[0] in streams}) == {}

@@ -37,7 +37,7 @@ WAIT_TIMEOUT: Final = 120.0
 def configuration() -> str:
     text = "local_address_group lips {\n  10.0.0.10-13 back\n  fd00::10-13 back\n}\n"
     for family, vip in enumerate((VIPS4[0], VIPS6[0])):
-        for port, options in ((PLAIN, "toa"), (COOKIES, "toa\n  syn_proxy"), (WITHOUT, "")):
+        for port, options in ((PLAIN, "toa"), (COOKIES, "toa\n  syn_proxy always"), (WITHOUT, "")):
             servers = "".join(
                 f"  real_server {real_server(number)[family]} 8080 {{\n    weight 1\n  }}\n"
                 for number in (1, 2)

@@ -148,7 +148,7 @@ def test_a_server_sees_the_client_with_toa(site: Site, tmp_path: Path) -> None:
         f"  laddr_group_name lips\n  {options}\n"
         f"  real_server {real_server(1)[family]} {port} {{\n    weight 1\n  }}\n}}\n"
         for family, vip in enumerate((VIPS4[2], VIPS6[2]))
-        for number, options in enumerate(("toa", "toa\n  syn_proxy"))
+        for number, options in enumerate(("toa", "toa\n  syn_proxy always"))
     )
     with place(tmp_path) as room:
         enable([ip_network(lip) for lip in (*LIPS4, *LIPS6)], room.cgroup, room.pins)

@@ -27,12 +27,11 @@ METHODS = {
     "TUN": ("TUN", NEAR),
     "NAT": ("NAT", FAR),
     "FULLNAT": (FULLNAT, FAR),
-    "syn_proxy": (f"{FULLNAT}\nsyn_proxy", FAR),
+    "syn_proxy": (f"{FULLNAT}\nsyn_proxy always", FAR),
     "fast_path": (f"{FULLNAT}\nfast_path", FAR),
 }
 PORTS = {name: port for port, name in enumerate(METHODS, 81)}
 FILES = ("DR", "TUN", "NAT", "FULLNAT", "syn_proxy"), ("fast_path",)
-"""`fast_path` sets `be_liberal`, with which a reused port hangs behind `syn_proxy`."""
 
 
 @pytest.fixture(scope="module")

@@ -23,6 +23,7 @@ from support.observe.tracing import CLIENT_PORTS, Trace, connection
 from support.pair.joined_pair import SERVERS, STATE_SYNC, VIP, joined_pair
 from support.paths import ROOT
 from support.traffic import proxy_servers, single_requests
+from support.traffic.flood import Flood, Networks
 from support.vrrp.database_site import guide_block
 from support.vrrp.vip_recipes import RECIPES, ROLE_SERVER, Program, manual_file
 from support.vrrp.vip_site import Director
@@ -99,7 +100,7 @@ virtual_server {VIP} {WEB} {{
     }}
 }}
 """ + "".join((
-    service(COOKIES, f"{FULLNAT}\nsyn_proxy"),
+    service(COOKIES, f"{FULLNAT}\nsyn_proxy\nladdr_ports 50000-54799"),  # for 20 SYNs a second
     service(LIMITED, f"{FULLNAT}\nclient_rate 1/m"),
     service(TOA, f"{FULLNAT}\ntoa"),
     service(PROXY, f"{FULLNAT}\nproxy_protocol v2", "198.51.100.22", proxy_servers.NGINX),
@@ -260,12 +261,23 @@ def test_a_check_keeps_its_connection(pair):
 
 @pytest.mark.claim("docs/guides/access.md")
 def test_syn_cookies_and_limits_let_good_clients_through(pair):
-    assert pair.ask(COOKIES).server == "far1"
     master, _ = pair.roles()
-    counters = inside(master.host.name, Path("/proc/thread-self/net/stat/synproxy").read_text)
-    names, *processors = map(str.split, counters.splitlines())
+
+    def counted(name):
+        counters = inside(master.host.name, Path("/proc/thread-self/net/stat/synproxy").read_text)
+        names, *processors = map(str.split, counters.splitlines())
+        return sum(int(row[names.index(name)], 16) for row in processors)
+
+    assert pair.ask(COOKIES).server == "far1"
+    assert counted("syn_received") == 0
+    forged = Networks((ip_network("198.18.0.0/24"),), (ip_network(VIP),))
+    master.host.ip(f"route add {forged.clients[0]} via {CLIENT}")
+    with Flood(pair.client, VIP, COOKIES, count=200, rate=5000, networks=forged):
+        pass
+    assert pair.ask(COOKIES).server == "far1"
+    assert counted("syn_received") > 100
     # The request counts too, if it arrives before the real server has answered the SYN
-    assert sum(int(row[names.index("cookie_valid")], 16) for row in processors) >= 1
+    assert counted("cookie_valid") >= 1
 
     assert pair.ask(LIMITED).server == "far1"
     with pytest.raises(ConnectionRefusedError):

@@ -67,7 +67,7 @@ def configuration() -> str:
     for vips, host in zip((VIPS4, VIPS6), real_server(1), strict=True):
         web = f"{host} {SERVER_PORT}"
         text += service(vips[0], HTTP, web, f"{full} TCP")
-        text += service(vips[0], COOKIES, web, f"{full} TCP\n  syn_proxy")
+        text += service(vips[0], COOKIES, web, f"{full} TCP\n  syn_proxy always")
         text += service(vips[0], IDLE, web, f"{full} TCP", weight=0)
         text += service(vips[0], ECHO, f"{host} {ECHO}", f"{full} UDP")
         text += service(vips[1], HTTP, web, "lb_kind NAT\n  protocol TCP")

@@ -124,7 +124,7 @@ def test_the_director_with_all_features(tmp_path: Path) -> None:
         f"global_defs {{\n lvs_notify_fifo {tmp_path}/pipe\n lvs_notify_fifo_script {reader}\n}}\n"
         "local_address_group lips {\n  10.0.0.10-13 back\n}\n"
         f"virtual_server {VIPS4[0]} 80 {{\n delay_loop 1\n lb_algo rr\n lb_kind FNAT\n"
-        f" protocol TCP\n laddr_group_name lips\n syn_proxy\n quorum_up {notifier}\n"
+        f" protocol TCP\n laddr_group_name lips\n syn_proxy always\n quorum_up {notifier}\n"
         f" real_server {real_server(1)[0]} 8080 {{\n  notify_up {notifier}\n"
         "  MISC_CHECK {\n   misc_path /bin/true\n  }\n }\n}\n"
     )

@@ -27,7 +27,7 @@ FULLNAT6 = VIPS6[0]
 
 def configuration() -> str:
     parts = ["local_address_group lips {\n  10.0.0.10-13 back\n  fd00::10-13 back\n}\n"]
-    for vip, more in ((FULLNAT4, ""), (FULLNAT6, ""), (PROXIED4, "  syn_proxy\n")):
+    for vip, more in ((FULLNAT4, ""), (FULLNAT6, ""), (PROXIED4, "  syn_proxy always\n")):
         server = real_server(1)[":" in vip]
         parts.append(
             f"virtual_server {vip} 80 {{\n  delay_loop 1\n  lb_algo rr\n  lb_kind FNAT\n"

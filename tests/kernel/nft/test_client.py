@@ -132,7 +132,12 @@ marks = st.builds(
 )
 SOURCES = (Source("web"), Source("büro nord"), Source("büro nord", (5000, 5999)), KEEP)
 promises = st.sampled_from(
-    [SynProxy(1460), SynProxy(1440, 9, timestamp=False), SynProxy(1460, above=9)]
+    [
+        SynProxy(1460),
+        SynProxy(1440, 9, timestamp=False),
+        SynProxy(1460, above=9),
+        SynProxy(1400, above=9, total=12, server_mss=1400),
+    ]
 )
 tcp_services = st.sampled_from([key("198.51.100.1", 80), key("198.51.100.1", 0), key("::1", 443)])
 cookies = st.builds(
@@ -140,7 +145,8 @@ cookies = st.builds(
     st.dictionaries(tcp_services, promises),
     serverless=st.frozensets(tcp_services),
     hooked=st.booleans(),
-    strip=st.booleans(),
+    modern=st.booleans(),
+    is_liberal=st.booleans(),
     in_flood=st.booleans(),
 )
 chosen_addresses = st.sets(st.sampled_from([parse_address("198.51.100.1"), parse_address("::1")]))

@@ -29,7 +29,7 @@ virtual_server 198.51.100.1 {port} {{
   laddr_group_name lips
   deny 203.0.113.7
   {"announce" if announce else ""}
-  syn_proxy
+  syn_proxy always
   toa
   fast_path
   redispatch

@@ -23,7 +23,7 @@ def service(name: str, kind: str, server: str, more: str = "", port: int = 80) -
 PLAIN = service("dr", "DR", DIRECT[0]) + service("nat", "NAT", real_server(2)[0])
 EVERY = (
     "local_address_group lips {\n  10.0.0.10-13 back\n}\n"
-    + service("cookies", "FNAT", real_server(1)[0], "laddr_group_name lips\n  syn_proxy")
+    + service("cookies", "FNAT", real_server(1)[0], "laddr_group_name lips\n  syn_proxy always")
     + service("fullnat", "FNAT", real_server(1)[0], "laddr_group_name lips")
     + service("fullnat", "FNAT", real_server(1)[0], "laddr_group_name lips", SYSLOG)
     + PLAIN

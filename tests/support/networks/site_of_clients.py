@@ -32,7 +32,7 @@ ANSWER_TIMEOUT = 0.7
 HEADER = "proxy_protocol v2"
 VARIANTS = (
     *product(VIPS, KINDS, [""]),
-    *product(["FNAT", "NAT"], ["TCP"], ["syn_proxy", HEADER]),
+    *product(["FNAT", "NAT"], ["TCP"], ["syn_proxy always", HEADER]),
     ("FNAT", "TCP", "toa"),
 )
 

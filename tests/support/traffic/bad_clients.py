@@ -10,7 +10,7 @@ import socket
 import threading
 from ipaddress import ip_address
 
-from support.traffic.flood import OPTIONS, PSEUDO, TARGETS, TCP, checksum
+from support.traffic.flood import LABORATORY, OPTIONS, PSEUDO, TCP, checksum
 
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.topology import CLIENT4
@@ -30,7 +30,9 @@ class BadClient:
     """Misbehaves toward *services*, pairs of address and port, while its ``with`` block lasts."""
 
     def __init__(self, host, services, *, seed, pause):
-        if not all(any(ip_address(vip) in net for net in TARGETS) for vip, _ in services):
+        if not all(
+            any(ip_address(vip) in net for net in LABORATORY.targets) for vip, _ in services
+        ):
             raise ValueError(f"{services} are not the laboratory's")
         self._host, self._services = host, services
         self._random, self._pause = random.Random(seed), pause

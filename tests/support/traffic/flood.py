@@ -14,10 +14,18 @@ import threading
 import time
 from collections.abc import Iterator
 from enum import Enum
-from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface, ip_network
+from ipaddress import (
+    IPv4Address,
+    IPv4Network,
+    IPv6Address,
+    IPv6Network,
+    ip_address,
+    ip_interface,
+    ip_network,
+)
 from itertools import chain, islice
 from struct import Struct
-from typing import Final, Self, final
+from typing import Final, NamedTuple, Self, final
 
 from support.waiting import LIMIT
 
@@ -46,7 +54,16 @@ CLIENT_NETWORKS: Final = (
     ip_interface(f"{CLIENT4}/24").network,
     ip_interface(f"{CLIENT6}/64").network,
 )
-TARGETS: Final = tuple(map(ip_network, VIP_NETWORKS))
+
+
+class Networks(NamedTuple):
+    """Those of a site that the tests have built, IPv4 first."""
+
+    clients: tuple[IPv4Network | IPv6Network, ...]
+    targets: tuple[IPv4Network | IPv6Network, ...]
+
+
+LABORATORY: Final = Networks(CLIENT_NETWORKS, tuple(map(ip_network, VIP_NETWORKS)))
 
 IPV4: Final = Struct("!BBHHHBBH4s4s")
 IPV6: Final = Struct("!IHBB16s16s")
@@ -71,17 +88,23 @@ class Kind(Enum):
     ACK = 0x10
 
 
-def packets(kind: Kind, address: str, port: int, sources: tuple[Address, ...]) -> Iterator[bytes]:
+def packets(
+    kind: Kind,
+    address: str,
+    port: int,
+    sources: tuple[Address, ...],
+    networks: Networks = LABORATORY,
+) -> Iterator[bytes]:
     """Yield packets to a virtual address without end, from one source after the other.
 
     Raises ``ValueError`` where the address is not one of the laboratory's virtual addresses, or a
     source not in its clients' network.
     """
     destination = ip_address(address)
-    if not any(destination in network for network in TARGETS):
+    if not any(destination in network for network in networks.targets):
         raise ValueError(f"{destination} is no virtual address of a laboratory")
     for source in sources:
-        if not any(source in network for network in CLIENT_NETWORKS):
+        if not any(source in network for network in networks.clients):
             raise ValueError(f"{source} is not in the clients' network of a laboratory")
     number = 0
     while True:
@@ -92,9 +115,9 @@ def packets(kind: Kind, address: str, port: int, sources: tuple[Address, ...]) -
         number += 1
 
 
-def forged_sources(version: int) -> tuple[Address, ...]:
+def forged_sources(version: int, networks: Networks = LABORATORY) -> tuple[Address, ...]:
     """Return unused addresses of the clients' network; *version* is 4 or 6."""
-    first = int(CLIENT_NETWORKS[version == 6].network_address) + FIRST_SOURCE
+    first = int(networks.clients[version == 6].network_address) + FIRST_SOURCE
     return tuple(
         IPv6Address(first + n) if version == 6 else IPv4Address(first + n) for n in range(SOURCES)
     )
@@ -118,13 +141,14 @@ class Flood:
         count: int,
         rate: float,
         kind: Kind = Kind.SYN,
+        networks: Networks = LABORATORY,
     ) -> None:
         if not 0 < count <= COUNT_LIMIT:
             raise ValueError(f"a flood has 1 to {COUNT_LIMIT} packets, not {count}")
         if not namespace.name.startswith(f"{PREFIX}-"):
             raise ValueError(f"{namespace.name} is not a laboratory's namespace")
-        sources = forged_sources(ip_address(address).version)
-        made = packets(kind, address, port, sources)
+        sources = forged_sources(ip_address(address).version, networks)
+        made = packets(kind, address, port, sources, networks)
         # The first packet checks the target
         self._packets = chain([next(made)], islice(made, count - 1))
         self._count = count

@@ -70,6 +70,11 @@ class Speaker:
             sock = self._accepted.get(port)
             return Agreed.of(sock) if sock else None
 
+    def newest(self) -> Agreed:
+        """Return what was agreed with the last client."""
+        with self._lock:
+            return Agreed.of([*self._accepted.values()][-1])
+
     def retransmissions(self, port: int) -> int:
         """Return how many segments it has sent again to the client of source port *port*."""
         with self._lock:

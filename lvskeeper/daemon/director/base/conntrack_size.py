@@ -52,6 +52,12 @@ def limit_after_start(spec: DirectorSpec, wanted: int, root: Path = ROOT) -> int
     return limit
 
 
+def expected_entries(spec: DirectorSpec) -> int:
+    """Return how many connections the table has room for once the daemon has applied *spec*."""
+    wanted = wanted_entries(spec)
+    return limit_after_start(spec, wanted) or wanted
+
+
 def _target(wanted: int) -> int:
     # A written value may be missing in the kernel: the boot sets it only if conntrack is loaded.
     written = written_number(LIMIT)

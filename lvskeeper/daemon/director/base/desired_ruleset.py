@@ -17,11 +17,13 @@ from lvskeeper.core.fullnat.one_way import OneWay
 from lvskeeper.core.fullnat.own_clients import OwnClients
 from lvskeeper.core.fullnat.pools import Pool
 from lvskeeper.core.fullnat.ruleset import KEEP, Ruleset, Source, covering, expected_content
-from lvskeeper.core.fullnat.synproxy import MSS, WSCALE, Cookies, SynProxy, exempt
+from lvskeeper.core.fullnat.syn_rates import Rate, computed_rates
+from lvskeeper.core.fullnat.synproxy import MSS, NARROW_MSS, WSCALE, Cookies, SynProxy, exempt
 from lvskeeper.core.fullnat.table_content import Content, differences
 from lvskeeper.core.fullnat.takeover_hold import Hold
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.desired_ipvs import local_addresses, local_pools, uses_fullnat
+from lvskeeper.daemon.director.base.lip_demand import places_of
 from lvskeeper.daemon.director.base.shared_machine import shared_machine
 from lvskeeper.daemon.specs.director import (
     DefenceSpec,
@@ -30,6 +32,7 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
+from lvskeeper.kernel.conntrack.table_size import SMALL_TABLE
 from lvskeeper.kernel.system.release import is_at_least
 from lvskeeper.units import Address
 
@@ -47,14 +50,15 @@ def ruleset_of(
     *,
     tracked: bool = False,
     own: AbstractSet[Address] = frozenset(),
+    entries: int = SMALL_TABLE,
 ) -> Ruleset:
     """Return the ruleset that the virtual servers of *spec* need, as if each had a server.
 
     SYN cookies use the configured options, otherwise the *measured* ones, otherwise the defaults.
     *tracked* is whether firewalls may filter packets of IPVS by conntrack state. *own* are the
-    addresses of this machine.
+    addresses of this machine, and *entries* is the size of conntrack's table.
     """
-    groups = local_pools(spec)
+    groups, rates = local_pools(spec), syn_rates(spec, entries)
     fullnat: dict[ServiceKey, Source] = {}
     proxied: dict[ServiceKey, SynProxy] = {}
     every = [key for virtual in spec.virtual_servers for key in virtual.keys]
@@ -64,12 +68,14 @@ def ruleset_of(
             if translated and local_addresses(pool, key.family):
                 fullnat[key] = Source(virtual.pool, virtual.ports, bool(virtual.persistence))
             if virtual.syn_proxy is not None and is_tcp(key):
-                proxied[key] = _cookie_options(key, virtual.syn_proxy, measured or {})
+                rate = rates.get(key) or Rate(virtual.syn_proxy.above or 0)
+                proxied[key] = _cookie_options(key, virtual.syn_proxy, rate, measured or {})
     used = {source.pool for source in fullnat.values()}
     pools = tuple(group for name, group in groups.items() if name in used)
     services = covering(fullnat, (key for key in every if key not in fullnat))
     unproxied = exempt(proxied, (key for key in every if is_tcp(key) and key not in proxied))
-    cookies = Cookies(proxied, unproxied)
+    is_liberal = any(virtual.fast_path for virtual in spec.virtual_servers)
+    cookies = Cookies(proxied, unproxied, is_liberal=is_liberal and bool(proxied))
     with_fullnat = filter(uses_fullnat, spec.virtual_servers)
     servers = [server for virtual in with_fullnat for server in virtual.servers]
     needs_entries = copies_nat(spec) or any(
@@ -186,14 +192,33 @@ def summary(ruleset: Ruleset) -> str:
     return ", ".join(f"{what}: {number}" for number, what in counted if number)
 
 
-def _cookie_options(key: ServiceKey, spec: SynProxySpec, measured: Measured) -> SynProxy:
+def syn_rates(spec: DirectorSpec, entries: int) -> dict[ServiceKey, Rate]:
+    """Return the rates of the services whose ``syn_proxy`` names none, for a table of *entries*."""
+    keys = [
+        key
+        for virtual in spec.virtual_servers
+        if virtual.syn_proxy is not None and virtual.syn_proxy.above is None
+        for key in virtual.keys
+    ]
+    ports = {
+        key: {place: lips * (place.last - place.first + 1) for place, lips in places.values()}
+        for key, places in (places_of(spec).items() if keys else ())
+    }
+    return computed_rates(keys, ports, entries)
+
+
+def _cookie_options(
+    key: ServiceKey, spec: SynProxySpec, rate: Rate, measured: Measured
+) -> SynProxy:
     mss, wscale = measured.get(key, (MSS[key.family], WSCALE))
     return SynProxy(
         mss if spec.mss is None else spec.mss,
         wscale if spec.wscale is None else spec.wscale,
         spec.timestamp,
         spec.sack,
-        spec.above,
+        rate.above,
+        rate.total,
+        spec.mss or NARROW_MSS,
     )
 
 

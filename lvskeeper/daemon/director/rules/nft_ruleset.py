@@ -6,7 +6,9 @@ import time
 from collections import Counter
 from collections.abc import Iterable
 from collections.abc import Set as AbstractSet
+from enum import Enum, auto
 from heapq import nsmallest
+from itertools import combinations
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -37,6 +39,7 @@ from lvskeeper.daemon.runtime.gc_pause import GC
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
+from lvskeeper.kernel.conntrack.table_size import SMALL_TABLE
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError, table_handle
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
 from lvskeeper.kernel.nft.dumps import TableReader
@@ -61,6 +64,21 @@ SHOWN: Final = 3
 
 
 @final
+class _Optional(Enum):
+    """Rules that a table does without if the kernel or nft lacks a statement."""
+
+    TOA = auto()
+    """``reset tcp option`` needs Linux 5.18."""
+    COOKIES = auto()
+    """See :attr:`Cookies.modern`."""
+
+    @classmethod
+    def of(cls, ruleset: Ruleset) -> set[_Optional]:
+        used = {cls.TOA: ruleset.strips_toa, cls.COOKIES: ruleset.cookies.used}
+        return {part for part in cls if used[part]}
+
+
+@final
 class NftRuleset:
     """The only writer of lvskeeper's nftables table; it never waits for work on the IPVS table."""
 
@@ -72,6 +90,8 @@ class NftRuleset:
         """Whether firewalls may filter packets of IPVS by conntrack state."""
         self.own: frozenset[Address] = frozenset()
         """The addresses of this machine, which may be a real server itself."""
+        self.entries = SMALL_TABLE
+        """The size of conntrack's table, from which the rates of ``syn_proxy`` follow."""
         self._nft: Nft | None = None
         self._lock = asyncio.Lock()
         self._ruleset_guard = RulesetGuard()
@@ -81,8 +101,8 @@ class NftRuleset:
         self._watch = RulesetWatch()
         self._next_listing = 0.0
         self._serving: frozenset[ServiceKey] = frozenset()
-        self._probed = False
-        self._strip = True
+        self._probed: set[_Optional] = set()
+        self._lacking: set[_Optional] = set()
         self._floods = Floods()
         """The floods as last read; used if another program deletes the table."""
         self._answered: Counter[ServiceKey] = Counter()
@@ -143,7 +163,9 @@ class NftRuleset:
         return self._answered
 
     def _wanted(self, spec: DirectorSpec) -> Ruleset:
-        return ruleset_of(spec, self.measured, tracked=self.tracked, own=self.own)
+        return ruleset_of(
+            spec, self.measured, tracked=self.tracked, own=self.own, entries=self.entries
+        )
 
     async def prepare(self, spec: DirectorSpec) -> None:
         """Prepare the table for the services of *spec*, before they are in the IPVS table.
@@ -157,7 +179,7 @@ class NftRuleset:
             async with self._lock:
                 if self._nft is None:
                     self._nft = await self._open(wanted)
-                elif wanted.resets and not self._probed:
+                elif _Optional.of(wanted) - self._probed:
                     await self._probe(self._nft, wanted)
                 if self._nft is None:
                     return
@@ -393,30 +415,35 @@ class NftRuleset:
             self._current, self._known_generation = adopted, generation
 
     async def _probe(self, nft: Nft, wanted: Ruleset) -> None:
-        """Validate the ruleset with the kernel; omit the one statement that some kernels lack."""
-        try:
-            await nft.check(await asyncio.to_thread(render, self._as_it_is(wanted)))
-        except OperatorError as error:
-            if isinstance(error, NftTimeoutError) or not (wanted.resets and self._strip):
-                raise
-            cookies = replace(wanted.cookies, strip=False)
-            bare = replace(wanted, cookies=cookies, strips_toa=False)
-            await nft.check(await asyncio.to_thread(render, bare))
-            self._strip = False
-            if wanted.cookies.used:
-                self._emit(events.TimestampKept(error.message))
-        self._probed = wanted.resets
+        """Validate the ruleset with the kernel; omit the optional rules that it refuses."""
+        known, untried = self._lacking, _Optional.of(wanted) - self._probed
+        choices = [
+            known.union(omitted)
+            for count in range(len(untried) + 1)
+            for omitted in combinations(untried, count)
+        ]
+        for lacking in choices:
+            self._lacking = lacking
+            try:
+                await nft.check(await asyncio.to_thread(render, self._as_it_is(wanted)))
+            except OperatorError as error:
+                self._lacking = known
+                if isinstance(error, NftTimeoutError) or lacking == choices[-1]:
+                    raise
+            else:
+                self._probed |= untried
+                return
 
     def _as_it_is(self, wanted: Ruleset) -> Ruleset:
         """Return *wanted* with the state that is not configured: hooks and serving services."""
         cookies = replace(
             serving_only(wanted, self._serving).cookies,
             hooked=wanted.cookies.used or self._current.cookies.used,
-            strip=self._strip,
+            modern=_Optional.COOKIES not in self._lacking,
             in_flood=self._current.cookies.in_flood,
         )
         hold = replace(wanted.hold.beside(cookies), is_hooked=self._current.hold.is_hooked)
-        strips_toa = wanted.strips_toa and self._strip
+        strips_toa = wanted.strips_toa and _Optional.TOA not in self._lacking
         shares_ports = bool(wanted.pools) and (wanted.shares_ports or self._current.shares_ports)
         return replace(
             wanted, cookies=cookies, hold=hold, strips_toa=strips_toa, shares_ports=shares_ports

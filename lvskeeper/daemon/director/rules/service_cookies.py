@@ -126,15 +126,19 @@ class ServiceCookies(Component):
             return view
         answered = await self._ruleset.answered() + Counter(self._xdp.answered())
         now = asyncio.get_running_loop().time()
-        found = {}
+        found, proxied = {}, self._ruleset.cookies.proxied
         for virtual in self._director.spec.virtual_servers:
-            states = [self._states[key] for key in virtual.keys if key in self._states]
-            if virtual.syn_proxy is not None and states:
-                on, since = max(states)
-                in_xdp = not self._xdp.services.isdisjoint(virtual.keys)
-                total = sum(answered[key] for key in virtual.keys)
+            keys = [key for key in virtual.keys if key in self._states and key in proxied]
+            if virtual.syn_proxy is not None and keys:
+                on, since = max(self._states[key] for key in keys)
                 found[virtual.name] = CookiesView(
-                    on, now - since, total, virtual.syn_proxy.above, in_xdp
+                    on,
+                    now - since,
+                    sum(answered[key] for key in virtual.keys),
+                    min(proxied[key].above for key in keys),
+                    xdp=not self._xdp.services.isdisjoint(keys),
+                    total=proxied[keys[0]].total,
+                    is_busy=on and virtual.syn_proxy.above is None and not self._counters.is_forged,
                 )
         shown = (
             replace(virtual, cookies=found.get(virtual.name)) for virtual in view.virtual_servers

@@ -94,7 +94,7 @@ def _paths(
             (_method(server.forward, ways.servers.get(server.address, "")))
             for server in virtual.servers[:MAX_SERVERS]
         )
-        proxied = virtual.syn_proxy is not None and not virtual.syn_proxy.above
+        proxied = virtual.syn_proxy is not None and virtual.syn_proxy.is_always
         for key in virtual.keys:
             for forward, device in methods:
                 yield ServicePath(key, forward, device, tracked, proxied)

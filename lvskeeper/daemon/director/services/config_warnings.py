@@ -40,7 +40,7 @@ def _fullnat_with(given: Callable[[ServiceKey], object]) -> _Given:
 
 _OPTIONS: Final[tuple[tuple[str, str, _Given], ...]] = (
     ("laddr_ports", "fullnat_lport_min, fullnat_lport_max", lambda item: item.ports is not None),
-    ("syn_proxy above", "none: it always sends cookies", _cookies(lambda spec: spec.above > 0)),
+    ("syn_proxy above", "none: it always sends cookies", _cookies(lambda spec: bool(spec.above))),
     ("redispatch", "none: it needs nftables", lambda item: item.redispatch),
     ("FNAT with a fwmark", "none: use an address", _fullnat_with(lambda key: key.fwmark)),
     ("FNAT with UDP", "none: use NAT", _fullnat_with(lambda key: key.protocol is Protocol.UDP)),

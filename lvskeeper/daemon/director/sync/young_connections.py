@@ -230,7 +230,7 @@ def _exempt_servers(spec: DirectorSpec) -> set[DestKey]:
     return {
         server.key_in(key)
         for virtual in spec.virtual_servers
-        if virtual.syn_proxy is not None and not virtual.syn_proxy.above
+        if virtual.syn_proxy is not None and virtual.syn_proxy.is_always
         for key in virtual.keys
         for server in virtual.servers
         if server.forward is Forward.FULLNAT

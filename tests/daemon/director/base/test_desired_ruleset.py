@@ -76,7 +76,9 @@ def test_cookies_promise_what_is_known_best(forward: Forward) -> None:
     measured = {WEB: (1400, 10)}
     assert ruleset_of(spec, measured).cookies.proxied[WEB] == SynProxy(1400, 10)
     fixed = director(WEB, forward=forward, cookies=SynProxySpec(1300, 3, timestamp=False))
-    assert ruleset_of(fixed, measured).cookies.proxied[WEB] == SynProxy(1300, 3, timestamp=False)
+    assert ruleset_of(fixed, measured).cookies.proxied[WEB] == SynProxy(
+        1300, 3, timestamp=False, server_mss=1300
+    )
 
 
 def test_segments_count_as_stray_only_where_conntrack_sees_both_ways() -> None:

@@ -34,12 +34,7 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.fullnat import (
-    FullnatApplied,
-    RulesetRepaired,
-    SynProxyChanged,
-    TimestampKept,
-)
+from lvskeeper.observe.events.fullnat import FullnatApplied, RulesetRepaired, SynProxyChanged
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.steady_clock]
@@ -51,12 +46,13 @@ LIPS = PoolSpec(
     "lips",
     (LocalAddressSpec(parse_address("10.0.0.9")), LocalAddressSpec(parse_address("fd00::9"))),
 )
+TOA_RULE, COOKIE_RULE = "reset tcp option", "@tried4"
 
 
 def director(
-    *keys: ServiceKey, cookies: bool = True, defence: DefenceSpec | None = None
+    *keys: ServiceKey, cookies: bool = True, defence: DefenceSpec | None = None, toa: int = 0
 ) -> DirectorSpec:
-    server = RealServerSpec(parse_address("10.1.1.2"), 80, Forward.FULLNAT)
+    server = RealServerSpec(parse_address("10.1.1.2"), 80, Forward.FULLNAT, toa=toa)
     virtual_servers = tuple(
         VirtualServerSpec(
             str(key), (key,), "rr", (server,), pool="lips",
@@ -327,22 +323,21 @@ async def test_the_guard_keeps_the_hooks_of_cookies_too(stage: Stage) -> None:
 
 
 @pytest.mark.asyncio
-async def test_without_reset_of_options_the_timestamp_stays_and_that_is_reported_once(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("unknown", [[TOA_RULE], [COOKIE_RULE], [TOA_RULE, COOKIE_RULE]])
+async def test_only_the_rules_that_nft_refuses_are_left_out(stage, monkeypatch, unknown):
     original = Nft.check
 
     async def old(self: Nft, text: str) -> None:
-        if "reset tcp option" in text:
-            raise OperatorError("syntax error, unexpected reset", status=ExitStatus.KERNEL)
+        if any(words in text for words in unknown):
+            raise OperatorError("syntax error", status=ExitStatus.KERNEL)
         await original(self, text)
 
     monkeypatch.setattr(Nft, "check", old)
     await stage.start(director(WEB), WEB)
-    await stage.start(director(WEB, TLS), WEB, TLS)
+    await stage.start(director(WEB, TLS, toa=254), WEB, TLS)
     assert elements() == {80, 443}
-    assert "reset tcp option" not in run("nft list table inet lvskeeper")
-    assert stage.kinds().count(TimestampKept) == 1
+    listing = run("nft list table inet lvskeeper")
+    assert [words for words in (TOA_RULE, COOKIE_RULE) if words not in listing] == unknown
 
 
 @pytest.mark.asyncio
@@ -359,7 +354,7 @@ async def test_a_slow_nft_is_not_taken_for_an_old_kernel(
     with pytest.raises(NftTimeoutError):
         await stage.start(director(WEB), WEB)
     await stage.start(director(WEB), WEB)
-    assert "reset tcp option" in run("nft list table inet lvskeeper")
+    assert COOKIE_RULE in run("nft list table inet lvskeeper")
 
 
 @pytest.mark.asyncio

@@ -31,6 +31,7 @@ from support.waiting import LIMIT
 
 from lvskeeper.core.fullnat.nft_parts import FLOOD_TIMEOUT
 from lvskeeper.core.ipvs.dialect import MAINLINE
+from lvskeeper.daemon.director import reconciler, upkeep
 from lvskeeper.daemon.director.rules import nft_ruleset, service_cookies, xdp_answers
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
 from lvskeeper.lab.clients.longlived import connect_in
@@ -137,7 +138,9 @@ async def test_only_a_flooded_service_gets_cookies(lab: Laboratory, tmp_path: Pa
             cookies = await cookies_of(here, vip)
             assert cookies.on
             assert 5 * RATE < cookies.answered <= 9 * RATE + 2
-        assert chains(lab) - calm == {"cookie_syn", "cookie_raw", "cookie_stale"}
+        assert chains(lab) - calm == {
+            "cookie_syn", "cookie_raw", "cookie_stale", "cookie_waiting", "cookie_first_syn",
+        }  # fmt: skip
         await asyncio.sleep(FLOOD_TIMEOUT - 2)
         await here.until(lambda: len(here.named("syn_cookies_off")) == len(vips))
         assert {ask(lab.client, vip, 80).server for vip in vips} == {ORDINARY}
@@ -223,6 +226,48 @@ async def test_a_new_rate_counts_at_once(lab: Laboratory, tmp_path: Path) -> Non
         assert ask(lab.client, VIP4, 80).server == PROXIED
 
 
+async def test_the_bare_word_has_a_rate_that_follows_the_table(lab, tmp_path, monkeypatch):
+    """A namespace cannot have a size of its own."""
+    size = 262_144
+    monkeypatch.setattr(upkeep, "SLOW_TURN_INTERVAL", 0.05)
+    monkeypatch.setattr(upkeep, "entry_limit", lambda: size)
+    async with running(lab, tmp_path, POOL + service(VIP4, 80, "syn_proxy")) as here:
+        await here.until(lambda: here.component(ServiceCookies)._states)
+        assert (await cookies_of(here, VIP4)).above == 260, "the ports of one LIP"
+        burst(lab, VIP4)
+        assert ask(lab.client, VIP4, 80).server == ORDINARY
+        size = 240 * RATE
+        await here.until(lambda: any(f"above{RATE}" in name for name in chains(lab)))
+        lab.director.run(["conntrack", "-F"])  # each burst has the same ports
+        burst(lab, VIP4)
+        assert ask(lab.client, VIP4, 80).server == PROXIED
+
+
+async def test_services_with_the_bare_word_share_the_table(lab, tmp_path, monkeypatch):
+    monkeypatch.setattr(reconciler, "expected_entries", lambda _: 240 * 12 * RATE)
+    monkeypatch.setattr(upkeep, "entry_limit", lambda: 0)
+    async with running(lab, tmp_path, text("")) as here:
+        with contextlib.ExitStack() as stack:
+            for vip in (VIP4, EVERY_PORT):  # each stays below its own rate
+                stack.enter_context(Flood(lab.client, vip, 80, count=10 * RATE, rate=5000))
+        await here.until(lambda: here.named("syn_cookies_on"))
+        cookies = await cookies_of(here, VIP6)
+        assert (cookies.on, cookies.above, cookies.total) == (False, 12 * RATE, 12 * RATE)
+
+
+async def test_real_clients_above_a_computed_rate_are_no_flood(lab, tmp_path):
+    config = POOL + service(VIP4, 80, "syn_proxy\nladdr_ports 10000-10479")
+    async with running(lab, tmp_path, config) as here:
+        counters = here.component(ServiceCookies)._counters
+        while not here.named("syn_cookies_on"):
+            await asyncio.to_thread(ask, lab.client, VIP4, 80)
+        cookies = await cookies_of(here, VIP4)
+        assert (cookies.on, cookies.above, cookies.is_busy) == (True, 2, True)
+        with flooding(lab, VIP4):
+            await here.until(lambda: counters.is_forged)
+            assert not (await cookies_of(here, VIP4)).is_busy
+
+
 def answer_to_syn(lab: Laboratory, vip: str, mac: str = "") -> Ether | None:
     """Send a SYN with complete checksums to the director, or to *mac*; return the answer."""
     (link,) = decode(lab.director.run(["ip", "-j", "link", "show", FRONT]).stdout)
@@ -246,7 +291,8 @@ def answer_to_syn(lab: Laboratory, vip: str, mac: str = "") -> Ether | None:
 
 @NEEDS_PROGRAMS
 @pytest.mark.parametrize(
-    ("vip", "cookies"), [(VIP4, f"above {RATE}/s"), (VIP6, f"above {RATE}/s"), (EVERY_PORT, "")]
+    ("vip", "cookies"),
+    [(VIP4, f"above {RATE}/s"), (VIP6, f"above {RATE}/s"), (EVERY_PORT, "always")],
 )
 async def test_xdp_answers_a_flood(
     lab: Laboratory, tmp_path: Path, vip: str, cookies: str, monkeypatch: pytest.MonkeyPatch
@@ -280,7 +326,9 @@ async def test_xdp_answers_a_flood(
             lambda: not any(vip == format_address(key.address) for key in xdp.services)
         )
         assert answer_to_syn(lab, vip) is None, "the address is the peer's now"
-        assert xdp_mode(lab) == (0 if cookies else 2), "plain services share their flood"
+        assert xdp_mode(lab) == (2 if cookies == "always" else 0), (
+            "plain services share their flood"
+        )
 
 
 @NEEDS_PROGRAMS
@@ -319,13 +367,13 @@ async def test_nftables_sees_a_flood_as_long_as_xdp_answers_it(
     assert xdp_mode(lab) == 0, "it leaves with its process"
 
 
-@pytest.mark.parametrize(("vip", "cookies"), [(VIP4, ""), (VIP6, f"above {RATE}/s")])
+@pytest.mark.parametrize(("vip", "cookies"), [(VIP4, "always"), (VIP6, f"above {RATE}/s")])
 async def test_a_client_that_meets_an_old_connection_of_the_server(
     lab: Laboratory, tmp_path: Path, vip: str, cookies: str
 ) -> None:
     """As after a fail-over without ``state_sync``."""
     async with running(lab, tmp_path, text(cookies)) as here:
-        if cookies:
+        if cookies != "always":
             burst(lab, vip)
             await here.until(lambda: here.named("syn_cookies_on"))
         with connect_in(lab.client, vip, 80, 5) as old:
