@@ -51,7 +51,8 @@ class Site:
             self.scripted.listen(self.servers, server, NTP, socket.SOCK_DGRAM)
         folder = Path(tempfile.mkdtemp())
         self.daemon = Daemon(Namespace("director"), folder / "lvskeeper.conf", folder / "run")
-        self._first = re.search(r"(?ms)^```\n(vrrp_inst.*?)^```", (tree / "README.md").read_text())
+        readme = (tree / "README.md").read_text()
+        self.first_file = re.search(r"(?ms)^```\n(vrrp_inst.*?)^```", readme)[1]
         os.chdir(tree)  # `python -m` takes lvskeeper from here
 
     def _plug(self):
@@ -71,12 +72,12 @@ class Site:
         run_ip(batch=[f"route add {FAR} via 192.0.2.100"])
 
     def start(self):
-        self.daemon.file.write_text(self._first[1])
+        self.daemon.file.write_text(self.first_file)
         self.daemon.start()
         self._wait_for(VIP, *LIPS)
 
     def add_services(self):
-        self.daemon.file.write_text(self._first[1] + MORE)
+        self.daemon.file.write_text(self.first_file + MORE)
         self.daemon.wait_for("reload_applied", since=self.daemon.reload())
         self._wait_for(VIP, SECOND_VIP, *LIPS)
 

@@ -13,9 +13,9 @@ pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.timeout(TEST_SECON
 FAULTY_RELEASE = "6a7ab1d3"
 
 
-def judged(*commit):
+def judged(*arguments):
     return subprocess.run(
-        [sys.executable, "-m", "mission", *commit],
+        [sys.executable, "-m", "mission", *arguments],
         env=os.environ | {"PYTHONPATH": str(TESTS)},
         cwd=ROOT,
         stdout=subprocess.PIPE,
@@ -35,3 +35,9 @@ def test_the_judge_finds_a_full_table_and_crossed_replies():
     found = judged(FAULTY_RELEASE).stdout
     assert "short connections: FAULT" in found, found
     assert "busy proxy: FAULT: open connections" in found, found
+
+
+def test_no_client_of_syn_proxy_fails():
+    done = judged("--cookies")
+    assert done.returncode == 0, done.stdout
+    assert done.stdout.count(": served") == 7

@@ -147,7 +147,10 @@ claims_layer() {
     vm_layers 1 "not integration" claim all test
 }
 
-judge_mission() { LVSKEEPER_KERNEL=$1 PYTHONPATH=tests "$python" -m mission; }
+judge_mission() {
+    export LVSKEEPER_KERNEL=$1 PYTHONPATH=tests
+    "$python" -m mission && "$python" -m mission --cookies
+}
 
 long_layers() {
     local kernel=() where newest
