@@ -62,7 +62,7 @@ FEATURES: Final = {
     ),
     EARLY_REJECT: (
         "filter", "prerouting", "tcp sport . @th,64,16 { 80 . 1 } reject with tcp reset",
-        "while SYN cookies are sent, old connections get no reset",
+        "clients with a SYN cookie may start a second late, and old connections get no reset",
     ),
 }  # fmt: skip
 """Kind and hook of a chain, a rule, and the consequence if the kernel refuses it."""

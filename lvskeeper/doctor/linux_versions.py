@@ -85,7 +85,7 @@ FEATURES: Final = (
     ),
     Feature("access lists and limits per client", "5.4", _service(lambda virtual: virtual.access)),
     Feature(
-        "resets of old connections while SYN cookies are sent, with nft 1.0.3",
+        "SYN cookies without delays and with resets of old connections; also needs nft 1.0.3",
         "5.10",
         lambda needs: needs.cookies,
         "early reject",

@@ -391,7 +391,7 @@ def test_each_feature_of_a_file_is_tried_or_compared_with_the_kernel(here, monke
     )
     monkeypatch.setitem(doctor_kernel.FEATURES, "early reject", ("filter", "input", "x", ""))
     found = only(ask(here, lambda: doctor_kernel.version(needs, "5.4.0")))
-    assert found.text.startswith("5.4.0 is too old for resets of old connections")
+    assert found.text.startswith("5.4.0 is too old for SYN cookies without delays")
 
 
 def test_nft_is_asked_for_what_the_rulesets_need(here: Namespace) -> None:

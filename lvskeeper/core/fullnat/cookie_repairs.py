@@ -6,15 +6,8 @@ timestamps and sequence numbers at the end of the postrouting hook.
 
 from typing import Final
 
-from lvskeeper.core.fullnat.cookie_rules import (
-    FLAGS,
-    by_service,
-    noting_valid,
-    of_services,
-    raw_chains,
-    unless,
-)
-from lvskeeper.core.fullnat.nft_parts import Chain, Rule, family_digit, ip_of
+from lvskeeper.core.fullnat.cookie_rules import FLAGS, by_service, noting_valid, raw_chains, unless
+from lvskeeper.core.fullnat.nft_parts import ECHOES, Chain, Rule, Shape, family_digit, ip_of
 from lvskeeper.core.ipvs.types import Family
 
 _OWN_SYN: Final = f"{FLAGS} == syn tcp ackseq != 0"
@@ -27,12 +20,12 @@ _MAX_ACK_SIZE: Final = 100
 _AFTER_NAT: Final = "filter postrouting 110"
 _AFTER_PROXY: Final = f"filter postrouting {2**31 - 1}"
 
-# The proxy translates the echo in its own ACK to a server, although that is right already. Linux
-# 6.15 and newer drop such an ACK, and a server with cookies of its own reads a wrong window scale
-# from it. So the list of options ends early while the ACK passes the proxy.
-_OPTIONS, _FIRST_OPTION = "@th,160,32", "@th,160,8"
-_HIDE_TIMESTAMP: Final = f"tcp doff 8 {_OPTIONS} 0x0101080a {_FIRST_OPTION} set 0"
-_SHOW_TIMESTAMP: Final = f"{_OPTIONS} 0x0001080a tcp doff 8 {_FIRST_OPTION} set 1"
+# The proxy translates the echo in its own ACK to a server, although most kernels have written the
+# server's timestamp there. Linux 6.15 and newer drop such an ACK, and a server with cookies of its
+# own reads a wrong window scale from it. So the ACK first gets the echo that the SYN had.
+_CLIENT, _ECHO = Shape.ECHO.value.split(" : ")
+_NOTING_ECHO: Final = Rule(f"update @{ECHOES} {{ {_CLIENT} : {_ECHO} }}", (f"@{ECHOES}",))
+_SETTING_ECHO: Final = Rule(f"{_ECHO} set {_CLIENT} map @{ECHOES}", (f"@{ECHOES}",))
 
 # The proxy gives each reset of a server the first sequence number of its connection, so the client
 # ignores it. The reset of an open connection passes it with flags that no valid segment has.
@@ -46,12 +39,12 @@ def opening(family: Family, mss: int, *, modern: bool) -> Chain:
     The kernel does not translate the sequence number inside an ICMP error. So a server ignores the
     news of a narrow link on the way to the client.
     """
-    rules = [noting_valid(family)] if modern else []
+    rules = [noting_valid(family), _NOTING_ECHO] if modern else []
     rules.append(Rule(f"tcp option maxseg size set {mss}"))
     return Chain(f"cookie_mss{family_digit(family)}.{mss}", tuple(rules))
 
 
-def lasting_chains() -> tuple[Chain, ...]:
+def lasting_chains(*, modern: bool) -> tuple[Chain, ...]:
     """Return the chains that are needed as long as a connection with a cookie may be open."""
     own_syn = Chain("cookie_own_syn", by_service("mss"))
     leaving = (
@@ -63,9 +56,7 @@ def lasting_chains() -> tuple[Chain, ...]:
         # lost, the client then sends only window probes. Their sequence number does not fit the
         # cookie, so the client hangs. With a window of one byte it sends data instead.
         Rule("tcp flags & syn == syn tcp window 0 tcp window set 1", ("window",)),
-        unless("tcp flags & syn == syn"),
-        # IPVS has not rewritten the destination of the proxy's own ACK yet.
-        *of_services("syn_sent", _HIDE_TIMESTAMP),
+        *((_SETTING_ECHO,) if modern else ()),
     )
     before = (
         unless("tcp flags & rst == 0"),
@@ -75,7 +66,6 @@ def lasting_chains() -> tuple[Chain, ...]:
         ),
     )
     after = (
-        Rule(_SHOW_TIMESTAMP),
         unless("tcp flags & (fin | syn) != fin | syn"),
         *(_changing_flags(disguise, "ct direction reply", real) for real, disguise in _DISGUISES),
     )

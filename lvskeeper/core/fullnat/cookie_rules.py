@@ -116,21 +116,20 @@ def deciding(
     return Chain(name, tuple(rules))
 
 
-def of_services(prefix: str, act: str, *references: str) -> tuple[Rule, ...]:
-    """Return rules that *act* on packets to the services in the sets that begin with *prefix*."""
+def _untracking() -> Chain:
     rules: list[Rule] = []
     for family in Family:
         ip, digit = ip_of(family), family_digit(family)
-        port, every, direct = f"@{prefix}_port{digit}", f"@{prefix}_any{digit}", f"@direct{digit}"
+        port, every, direct = f"@cookie_port{digit}", f"@cookie_any{digit}", f"@direct{digit}"
         endpoint = f"{ip} daddr . tcp dport"
         rules += [
-            Rule(f"{endpoint} {port} {act}", (port, *references)),
+            Rule(f"{endpoint} {port} notrack", (port, "notrack")),
             Rule(
-                f"meta l4proto tcp {ip} daddr {every} {endpoint} != {direct} {act}",
-                (every, direct, *references),
+                f"meta l4proto tcp {ip} daddr {every} {endpoint} != {direct} notrack",
+                (every, direct, "notrack"),
             ),
         ]
-    return tuple(rules)
+    return Chain("cookie_syn", tuple(rules))
 
 
 def by_service(prefix: str) -> tuple[Rule, ...]:
@@ -160,7 +159,7 @@ ARRIVING: Final = Chain(
     f"filter input {INPUT_PRIORITY}",
 )
 
-_UNTRACKING: Final = Chain("cookie_syn", of_services("cookie", "notrack", "notrack"))
+_UNTRACKING: Final = _untracking()
 
 
 def raw_chains(*later: Rule) -> tuple[Chain, ...]:

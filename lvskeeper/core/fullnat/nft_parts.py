@@ -38,6 +38,9 @@ FELLOW_MACS: Final = "fellow_mac"
 SYN_DEVICES: Final = "syn_devices"
 """The set of the devices on which SYNs were recently answered with cookies."""
 
+ECHOES: Final = "syn_echoes"
+"""The timestamps of the cookies whose handshake with a server is under way."""
+
 FLOOD_TIMEOUT: Final = 10
 """Seconds for which a service gets cookies after it was last above its rate of SYNs."""
 
@@ -69,7 +72,14 @@ class Shape(Enum):
     CONNECTION = "{address} . inet_service . {address} . inet_service"
     FLOW = f"inet_proto . {CONNECTION}"
     ANSWER = "{ip} saddr . tcp sport . @th,64,16"
-    """A client, and the upper half of its acknowledgement number. It has no name as a type."""
+    """A client, and the upper half of its acknowledgement number."""
+    ECHO = "tcp sport . tcp option timestamp tsval : tcp option timestamp tsecr"
+    """A map from a client's port and timestamp to the timestamp that it has echoed."""
+
+    @property
+    def is_named(self) -> bool:
+        """Whether nft has names for its types; the others are expressions, and need nft 1.0.3."""
+        return self not in {Shape.ANSWER, Shape.ECHO}
 
 
 @final
@@ -92,9 +102,10 @@ class Container(Struct, frozen=True):
         kind = self.shape.value.format(address=address, ip=ip_of(self.family))
         if self.verdicts:
             return f"map {self.name} {{ type {kind} : verdict; }}"
-        word = "typeof" if self.shape is Shape.ANSWER else "type"
+        what = "map" if self.shape is Shape.ECHO else "set"
+        word = "type" if self.shape.is_named else "typeof"
         options = f" {self.dynamic};" if self.dynamic else ""
-        return f"set {self.name} {{ {word} {kind};{options} }}"
+        return f"{what} {self.name} {{ {word} {kind};{options} }}"
 
     def element(self, key: ServiceKey) -> str:
         """Return the text of *key* as an element."""
@@ -209,6 +220,7 @@ CONTAINERS: Final = {
             dynamic="size 4096; flags dynamic,timeout; timeout 1h",
         ),
         Container(SYN_DEVICES, Shape.DEVICE, Family.INET, dynamic=_expiring(FLOOD_TIMEOUT)),
+        Container(ECHOES, Shape.ECHO, Family.INET, dynamic=f"size 262144; {_expiring(3)}"),
     )
 }
 """Every map and set that lvskeeper's table may have, by name.

@@ -25,7 +25,6 @@ from lvskeeper.core.fullnat.nft_parts import (
     Chain,
     Container,
     Rule,
-    Shape,
     Slot,
     every_port,
     family_digit,
@@ -169,7 +168,7 @@ class Cookies(Struct, frozen=True):
     hooked: bool = False
     """Whether the hooks exist even without services."""
     modern: bool = True
-    """Whether nft (1.0.3) and the kernel have what the resets of old connections need."""
+    """Whether nft (1.0.3) and the kernel can reset old connections, and correct a timestamp."""
     is_liberal: bool = False
     """Whether conntrack accepts any ACK as a part of an old connection from the same port.
 
@@ -196,7 +195,7 @@ class Cookies(Struct, frozen=True):
     def containers(self) -> tuple[Container, ...]:
         """Return the maps and sets."""
         every = (CONTAINERS[name] for name in (*HOOKS, *OTHER_SETS) if self.used)
-        return tuple(one for one in every if self.modern or one.shape is not Shape.ANSWER)
+        return tuple(one for one in every if self.modern or one.shape.is_named)
 
     def chains(self) -> tuple[Chain, ...]:
         """Return the chains of the options in use, and the chains with hooks."""
@@ -214,7 +213,7 @@ class Cookies(Struct, frozen=True):
             *cookie_rules.common_chains(modern=self.modern),
             *answering,
             cookie_rules.ARRIVING,
-            *cookie_repairs.lasting_chains(),
+            *cookie_repairs.lasting_chains(modern=self.modern),
             *(cookie_repairs.sending_chains(modern=self.modern) if sends else ()),
         )
 

@@ -228,6 +228,8 @@ def _named(text: str) -> Iterator[str]:
     """Yield *text* if it is the name of a map or set, or an address."""
     if text.startswith("@"):
         yield text
+    elif text.startswith("update @"):  # nft 1.0.6 lists the update of a map as text
+        yield text.split()[1]
     elif "." in text or ":" in text:
         with contextlib.suppress(ValueError):
             yield format_address(parse_address(text))

@@ -73,6 +73,23 @@ class SynProxyChanged(Event, frozen=True):
 
 
 @final
+class TimestampKept(Event, frozen=True):
+    """The kernel or nft cannot correct the TCP timestamps in the handshake with real servers.
+
+    With real servers on Linux 6.15 or newer, protocols in which the server sends first are delayed
+    by a second.
+    """
+
+    NAME: ClassVar = "timestamp_kept"
+    LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = (
+        "It is advice about this kernel: most servers and protocols are not affected."
+    )
+    CURE: ClassVar = "Use Linux 5.10 or newer, and nft 1.0.3 or newer."
+    reason: Annotated[str, "the error of nft"]
+
+
+@final
 class GuardMissing(Event, frozen=True):
     """The nftables table that protects connections from `flush ruleset` could not be installed.
 

@@ -422,16 +422,19 @@ class NftRuleset:
             for count in range(len(untried) + 1)
             for omitted in combinations(untried, count)
         ]
+        reason = ""
         for lacking in choices:
             self._lacking = lacking
             try:
                 await nft.check(await asyncio.to_thread(render, self._as_it_is(wanted)))
             except OperatorError as error:
-                self._lacking = known
+                self._lacking, reason = known, error.message
                 if isinstance(error, NftTimeoutError) or lacking == choices[-1]:
                     raise
             else:
                 self._probed |= untried
+                if _Optional.COOKIES in lacking - known:
+                    self._emit(events.TimestampKept(reason))
                 return
 
     def _as_it_is(self, wanted: Ruleset) -> Ruleset:

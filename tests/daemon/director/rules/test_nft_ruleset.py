@@ -34,7 +34,12 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.events.fullnat import FullnatApplied, RulesetRepaired, SynProxyChanged
+from lvskeeper.observe.events.fullnat import (
+    FullnatApplied,
+    RulesetRepaired,
+    SynProxyChanged,
+    TimestampKept,
+)
 from lvskeeper.units import parse_address
 
 pytestmark = [pytest.mark.integration, pytest.mark.root, pytest.mark.steady_clock]
@@ -338,6 +343,7 @@ async def test_only_the_rules_that_nft_refuses_are_left_out(stage, monkeypatch, 
     assert elements() == {80, 443}
     listing = run("nft list table inet lvskeeper")
     assert [words for words in (TOA_RULE, COOKIE_RULE) if words not in listing] == unknown
+    assert stage.kinds().count(TimestampKept) == unknown.count(COOKIE_RULE)
 
 
 @pytest.mark.asyncio
