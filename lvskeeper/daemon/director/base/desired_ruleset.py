@@ -58,7 +58,7 @@ def ruleset_of(
     *tracked* is whether firewalls may filter packets of IPVS by conntrack state. *own* are the
     addresses of this machine, and *entries* is the size of conntrack's table.
     """
-    groups, rates = local_pools(spec), syn_rates(spec, entries)
+    groups, rates = local_pools(spec), _syn_rates(spec, entries)
     fullnat: dict[ServiceKey, Source] = {}
     proxied: dict[ServiceKey, SynProxy] = {}
     every = [key for virtual in spec.virtual_servers for key in virtual.keys]
@@ -192,7 +192,7 @@ def summary(ruleset: Ruleset) -> str:
     return ", ".join(f"{what}: {number}" for number, what in counted if number)
 
 
-def syn_rates(spec: DirectorSpec, entries: int) -> dict[ServiceKey, Rate]:
+def _syn_rates(spec: DirectorSpec, entries: int) -> dict[ServiceKey, Rate]:
     """Return the rates of the services whose ``syn_proxy`` names none, for a table of *entries*."""
     keys = [
         key
@@ -202,7 +202,7 @@ def syn_rates(spec: DirectorSpec, entries: int) -> dict[ServiceKey, Rate]:
     ]
     ports = {
         key: {place: lips * (place.last - place.first + 1) for place, lips in places.values()}
-        for key, places in (places_of(spec).items() if keys else ())
+        for key, places in (places_of(spec, port_0=True).items() if keys else ())
     }
     return computed_rates(keys, ports, entries)
 

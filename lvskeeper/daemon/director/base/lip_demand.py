@@ -18,11 +18,11 @@ NATIVE_LAST: Final = 65535
 """Default port range of FULLNAT kernels (``fullnat_lport_min`` and ``_max``)."""
 
 
-def places_of(spec: DirectorSpec, *, native: bool = False) -> Places:
+def places_of(spec: DirectorSpec, *, native: bool = False, port_0: bool = False) -> Places:
     """Return the places of all destinations that use FULLNAT.
 
     *native* means a FULLNAT kernel, which has one port range for all pools. Destinations with port
-    0 are left out, because the ports of their connections are unknown.
+    0 are left out without *port_0*, because the ports of their connections are unknown.
     """
     settings = dict(spec.sysctls)
     whole = (
@@ -40,6 +40,7 @@ def places_of(spec: DirectorSpec, *, native: bool = False) -> Places:
             found = {
                 server: (Place(virtual.pool, first, last, key.protocol, server), lips)
                 for server in _servers(virtual, key)
+                if server.port or port_0
             }
             if lips and found:
                 places[key] = found
@@ -61,6 +62,5 @@ def rooms_of(spec: DirectorSpec, *, native: bool = False) -> list[Room]:
 
 def _servers(virtual: VirtualServerSpec, key: ServiceKey) -> Iterator[DestKey]:
     for server in virtual.servers:
-        port = server.key_in(key).port
-        if server.forward in TRANSLATING and port:
-            yield DestKey(server.address, port)
+        if server.forward in TRANSLATING:
+            yield DestKey(server.address, server.key_in(key).port)

@@ -179,10 +179,10 @@ class NftRuleset:
             async with self._lock:
                 if self._nft is None:
                     self._nft = await self._open(wanted)
-                elif _Optional.of(wanted) - self._probed:
-                    await self._probe(self._nft, wanted)
                 if self._nft is None:
                     return
+                if self._untried(wanted):
+                    await self._probe(self._nft, wanted)
                 between = await asyncio.to_thread(union, self._current, wanted)
                 await self._become(self._nft, between)
                 self._hold_guard()
@@ -414,9 +414,13 @@ class NftRuleset:
         if not await _differences(adopted, found):
             self._current, self._known_generation = adopted, generation
 
+    def _untried(self, wanted: Ruleset) -> set[_Optional]:
+        # An adopted table keeps the hooks of SYN cookies, even if no service has them.
+        return (_Optional.of(wanted) | _Optional.of(self._current)) - self._probed
+
     async def _probe(self, nft: Nft, wanted: Ruleset) -> None:
         """Validate the ruleset with the kernel; omit the optional rules that it refuses."""
-        known, untried = self._lacking, _Optional.of(wanted) - self._probed
+        known, untried = self._lacking, self._untried(wanted)
         choices = [
             known.union(omitted)
             for count in range(len(untried) + 1)

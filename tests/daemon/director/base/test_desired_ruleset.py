@@ -69,6 +69,17 @@ def test_a_server_by_dr_in_a_fullnat_service_is_left_alone_while_it_is_there() -
     assert union(ruleset_of(mixed), ruleset_of(plain)).has_dr_servers
 
 
+@pytest.mark.parametrize("port", [80, 0])
+@pytest.mark.parametrize(("forward", "rate"), [(Forward.NAT, 4100), (Forward.FULLNAT, 260)])
+def test_the_computed_rate_spares_the_table_and_the_ports(forward, rate, port):
+    service = replace(WEB, port=port)
+    spec = director(service, forward=forward, cookies=SynProxySpec(above=None))
+    (virtual,) = spec.virtual_servers
+    servers = tuple(replace(server, port=port) for server in virtual.real_servers)
+    spec = replace(spec, virtual_servers=(replace(virtual, real_servers=servers),))
+    assert ruleset_of(spec, entries=1_000_000).cookies.proxied[service].above == rate
+
+
 @pytest.mark.parametrize("forward", [Forward.NAT, Forward.FULLNAT])
 def test_cookies_promise_what_is_known_best(forward: Forward) -> None:
     spec = director(WEB, WEB6, MARK, forward=forward, cookies=COOKIES)
