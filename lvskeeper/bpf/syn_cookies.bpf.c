@@ -30,7 +30,7 @@
 #define NOPS 0x01010101
 #define NO_WSCALE 15
 #define MOST_WSCALE 14
-#define TICK_BITS 27 /* a tick has 2**27 ns, a bit more than an eighth of a second */
+#define TICK_BITS 30 /* a tick has 2**30 ns, about a second, so that nftables sees short bursts too */
 #define SERVICES 4096
 
 enum option { END, NOP, MSS, WSCALE, SACK, TIMESTAMP = 8 };

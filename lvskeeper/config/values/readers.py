@@ -289,13 +289,13 @@ def flag_or_rate(high: int) -> Reader:
     @open_ended
     @typed(Kind.FLAG)
     def read(words: Sequence[str]) -> bool | str | dict[str, int]:
-        hint = f"Write for example `{words[0]} above 1000/s`, or `{words[0]} always`."
+        hint = f"Write `{words[0]}` alone, `{words[0]} above 1000/s` or `{words[0]} always`."
         word = words[1] if len(words) > 1 else ""
-        if word.endswith("/s") or (word.lower() in {"above", "always"} and not word.islower()):
+        if word not in {"", "0", "above", "always"} and word.lower() not in {*TRUE, *FALSE}:
             raise BadValueError(1, f"'{word}' is neither yes, no, always nor above", hint)
         if list(words[1:2]) != ["above"]:
             if len(words) > 2:
-                raise BadValueError(2, f"{words[0]} {words[1]} takes no further word", hint)
+                raise BadValueError(2, f"{word} takes no further word", hint)
             return word if word == "always" else flag(words)
         if len(words) < 3 or not words[2].endswith("/s"):
             raise BadValueError(len(words) - 1, "above needs a rate per second", hint)

@@ -33,15 +33,23 @@ _FIN, _SYN, _RST, _ACK = 0x01, 0x02, 0x04, 0x10
 _DISGUISES: Final = ((_RST, _FIN | _SYN), (_RST | _ACK, _FIN | _SYN | _ACK))
 
 
-def opening(family: Family, mss: int, *, modern: bool) -> Chain:
+def opening(family: Family, mss: int, *, every_port: bool, modern: bool) -> Chain:
     """Return the chain for the proxy's SYN, which asks the server for segments of at most *mss*.
 
     The kernel does not translate the sequence number inside an ICMP error. So a server ignores the
     news of a narrow link on the way to the client.
     """
-    rules = [noting_valid(family), _NOTING_ECHO] if modern else []
-    rules.append(Rule(f"tcp option maxseg size set {mss}"))
-    return Chain(f"cookie_mss{family_digit(family)}.{mss}", tuple(rules))
+    rules = (
+        *noting_valid(family, every_port=every_port, modern=modern),
+        *((_NOTING_ECHO,) if modern else ()),
+        Rule(f"tcp option maxseg size set {mss}"),
+    )
+    return Chain(opening_name(family, mss, every_port=every_port), rules)
+
+
+def opening_name(family: Family, mss: int, *, every_port: bool) -> str:
+    """Return the name of the chain of :func:`opening`."""
+    return f"cookie_mss{family_digit(family)}.{mss}{'-any' if every_port else ''}"
 
 
 def lasting_chains(*, modern: bool) -> tuple[Chain, ...]:

@@ -74,13 +74,15 @@ def _passing(family: Family) -> Chain:
     return Chain(f"cookie_forgotten{family_digit(family)}", rules)
 
 
-def noting_valid(family: Family) -> Rule:
-    """Return the rule for the proxy's SYN to a server, which shows that a cookie was valid.
+def noting_valid(family: Family, *, every_port: bool, modern: bool) -> list[Rule]:
+    """Return the rules for the proxy's SYN to a server, which shows that a cookie was valid.
 
-    Its acknowledgement number is the client's minus one, so the key has only the upper half.
+    Its acknowledgement number is the client's minus one, so a noted packet has only the upper half.
     """
-    tried, key = _tried(family)
-    return Rule(f"delete {tried} {{ {key} }}", (tried,))
+    service, suffix = _key_and_suffix(family, every_port=every_port)
+    valid, (tried, key) = f"@syn_valid_{suffix}", _tried(family)
+    counting = Rule(f"add {valid} {{ {service} counter }}", (valid,))
+    return [counting, Rule(f"delete {tried} {{ {key} }}", (tried,))] if modern else [counting]
 
 
 def sharing(total: int) -> Chain:

@@ -173,6 +173,7 @@ def _of_family(family: Family) -> tuple[Container, ...]:
         *dynamic("syn_flood", _expiring(FLOOD_TIMEOUT)),
         *dynamic("syn_sent", _expiring(COOKIE_TIMEOUT)),
         *dynamic("syn_count", "flags dynamic"),
+        *dynamic("syn_valid", "flags dynamic"),
         Container(f"stale{digit}", Shape.CONNECTION, family, dynamic=_expiring(FLOOD_TIMEOUT)),
         Container(f"tried{digit}", Shape.ANSWER, family, dynamic=_expiring(COOKIE_TIMEOUT)),
         verdicts("tcp_port", Shape.PORT, "the defence against stray TCP segments"),

@@ -105,7 +105,7 @@ class SynProxy(Struct, frozen=True, order=True):
     def chains(self, family: Family, *, every_port: bool, modern: bool) -> Iterator[Chain]:
         """Yield the chains for services of *family*."""
         name, first = self.names(family, every_port=every_port)
-        yield cookie_repairs.opening(family, self.server_mss, modern=modern)
+        yield cookie_repairs.opening(family, self.server_mss, every_port=every_port, modern=modern)
         yield cookie_rules.answering(
             name, self.statement(), family, every_port=every_port, modern=modern
         )
@@ -240,7 +240,9 @@ class Cookies(Struct, frozen=True):
                 if answer not in targets:
                     targets[answer] = (
                         options.names(key.family, every_port=not key.port)[-1],
-                        cookie_repairs.opening(key.family, options.server_mss, modern=False).name,
+                        cookie_repairs.opening_name(
+                            key.family, options.server_mss, every_port=not key.port
+                        ),
                     )
                 arriving, opening = targets[answer]
                 yield Slot(f"syn_{kind}{digit}", key), arriving

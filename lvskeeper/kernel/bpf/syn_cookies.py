@@ -18,7 +18,7 @@ from lvskeeper.kernel.netlink.rtnetlink_codec import Link
 from lvskeeper.units import mapped_address
 
 MAX_SERVICES: Final = 4096
-BUDGET_INTERVAL: Final = 2**27 / 1e9
+BUDGET_INTERVAL: Final = 2**30 / 1e9
 """Seconds. Length of the interval to which the program's budget of SYNs applies."""
 
 _OFFER: Final = Struct("=HBBB3xII8x")

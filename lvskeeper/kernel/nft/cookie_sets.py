@@ -29,6 +29,14 @@ def read_answered() -> dict[ServiceKey, int]:
         return {key: element.packets for key, element in _services(table, "syn_count")}
 
 
+def read_handshakes() -> dict[ServiceKey, tuple[int, int]]:
+    """Return this table's answered SYNs and valid cookies. Raises :class:`OperatorError`."""
+    with TableReader(numbered(TABLE)) as table:
+        valid = {key: element.packets for key, element in _services(table, "syn_valid")}
+        answered = _services(table, "syn_count")
+        return {key: (element.packets, valid.get(key, 0)) for key, element in answered}
+
+
 def _devices(table: TableReader) -> Iterator[int]:
     for element in table.elements(SYN_DEVICES):
         with contextlib.suppress(OSError):  # the interface is gone

@@ -90,7 +90,7 @@ def _cookies(virtual: VirtualView, delay: float) -> Iterable[Reason]:
     since = format_age(cookies.for_seconds + delay)
     state = f"it has sent SYN cookies for {since}" if cookies.on else "it sends no SYN cookies"
     if cookies.above:
-        state += f", because the rate is {'above' if cookies.on else 'not above'} {cookies.limits}"
+        state += f", because {cookies.cause}"
     how = "; XDP answers most of them" if cookies.xdp else ""
     yield Reason(f"{state}{how}; {count(cookies.answered, 'SYN')} got one so far")
 

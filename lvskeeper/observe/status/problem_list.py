@@ -529,7 +529,7 @@ def _of_services(director: IpvsProcessView, snapshot: Snapshot) -> Iterator[Prob
                 Kind.SERVICE_SILENT, name, text, remedy=remedy(virtual), is_idle=is_idle
             )
         if virtual.flooded and (cookies := virtual.cookies):
-            cause = f"the rate is above {cookies.limits}, so all clients get cookies"
+            cause = f"{cookies.cause}, so all clients get cookies"
             text = f"{name} is in a SYN flood"
             yield ProblemEntry(Kind.SYN_FLOOD, name, text, cause, cookies.for_seconds)
         for cause in causes(virtual):

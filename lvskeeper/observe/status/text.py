@@ -233,7 +233,7 @@ def _cookies_of(virtual: VirtualView, delay: float) -> str:
     if (cookies := virtual.cookies) is None:
         return "yes" if virtual.syn_proxy else ""
     since = format_age(cookies.for_seconds + delay)
-    rate = f", above {cookies.above}/s" if cookies.above else ""
+    rate = f", limit {cookies.above}/s" if cookies.above else ""
     return f"{'yes' if cookies.on else 'no'} for {since}, {cookies.answered} SYNs{rate}"
 
 

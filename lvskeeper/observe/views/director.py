@@ -310,10 +310,13 @@ class CookiesView(Struct, frozen=True):
     """Whether it is above a computed rate, but no flood of forged SYNs has been seen."""
 
     @property
-    def limits(self) -> str:
-        """Its rates, in words that follow "above"."""
-        shared = f", or {self.total} at all virtual servers" if self.total else ""
-        return f"{self.above} SYNs a second{shared}"
+    def cause(self) -> str:
+        """Why a virtual server with a rate sends cookies, or sends none."""
+        if not self.on:
+            shared = f", and at most {self.total} at all virtual servers" if self.total else ""
+            return f"at most {self.above} SYNs a second arrive{shared}"
+        shared = f", or more than {self.total} at all virtual servers" if self.total else ""
+        return f"more than {self.above} SYNs a second arrive{shared}"
 
 
 @final

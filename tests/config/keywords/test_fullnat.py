@@ -6,6 +6,8 @@ from support.config.memory_files import MemoryFiles
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Severity
 from lvskeeper.config.load import Loaded, load
+from lvskeeper.config.values.readers import flag_or_rate
+from lvskeeper.config.values.value_error import BadValueError
 from lvskeeper.daemon.compile.director import compile_director
 from lvskeeper.daemon.specs.director import DefenceSpec, DirectorSpec, SynProxySpec, TcpDefence
 
@@ -300,3 +302,10 @@ def test_local_addresses_that_are_something_else(pools: str, found: Findings) ->
 def test_a_range_may_have_low_ports_so_that_udp_clients_keep_theirs() -> None:
     (one,) = compiled(POOL + server(FNAT + "laddr_ports 1-65535")).virtual_servers
     assert one.ports == (1, 65535)
+
+
+@pytest.mark.parametrize("word", ["allways", "Always", "auto", "500", "500/s"])
+def test_a_wrong_word_after_syn_proxy_gets_each_form_as_its_hint(word):
+    with pytest.raises(BadValueError) as raised:
+        flag_or_rate(1000)(["syn_proxy", word])
+    assert "`syn_proxy above 1000/s` or `syn_proxy always`" in raised.value.hint

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from lvskeeper.core.fullnat.synproxy import Floods
 from lvskeeper.core.ipvs.types import ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.rules.forged_syns import ForgedSyns
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.rules.synproxy_counters import SynproxyCounters
 from lvskeeper.daemon.director.rules.xdp_answers import XdpAnswers
@@ -44,6 +45,7 @@ class ServiceCookies(Component):
         self._xdp = XdpAnswers(self._emit, director.run_dir)
         self._counters = SynproxyCounters(self._emit)
         self._floods = Floods()
+        self._forged = ForgedSyns()
         self._states: dict[ServiceKey, tuple[bool, float]] = {}
         """By service: whether it sends cookies, and since when."""
         self._offloaded: list[ServiceKey] = []
@@ -104,6 +106,7 @@ class ServiceCookies(Component):
             self._offloaded = []
             self._xdp.pause()
         self._update_xdp()
+        await self._forged.poll(self._floods.flooded, self._xdp.answered(), now)
 
     def _update_xdp(self) -> None:
         """Drop lost servers and addresses from XDP's services. Raises :class:`OperatorError`."""
@@ -131,6 +134,7 @@ class ServiceCookies(Component):
             keys = [key for key in virtual.keys if key in self._states and key in proxied]
             if virtual.syn_proxy is not None and keys:
                 on, since = max(self._states[key] for key in keys)
+                is_forged = any(key in self._forged for key in keys)
                 found[virtual.name] = CookiesView(
                     on,
                     now - since,
@@ -138,7 +142,7 @@ class ServiceCookies(Component):
                     min(proxied[key].above for key in keys),
                     xdp=not self._xdp.services.isdisjoint(keys),
                     total=proxied[keys[0]].total,
-                    is_busy=on and virtual.syn_proxy.above is None and not self._counters.is_forged,
+                    is_busy=on and virtual.syn_proxy.above is None and not is_forged,
                 )
         shown = (
             replace(virtual, cookies=found.get(virtual.name)) for virtual in view.virtual_servers

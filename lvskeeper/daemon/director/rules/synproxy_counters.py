@@ -28,7 +28,6 @@ class SynproxyCounters:
         self._emit = emit
         self._read = read
         self._watch = FloodWatch()
-        self._any_rate = FloodWatch(bound=1)
         self.snapshot: Snapshot | None = None
         """The last poll; None before the first, and while no virtual server has SYNPROXY."""
 
@@ -37,11 +36,6 @@ class SynproxyCounters:
         """Whether a flood was reported, and goes on."""
         return self._watch.flooded
 
-    @property
-    def is_forged(self) -> bool:
-        """Whether most cookies have got no answer for some seconds, however few they are."""
-        return self._any_rate.flooded
-
     def poll(self, spec: DirectorSpec, now: float, in_xdp: int = 0) -> None:
         """Poll, and report the start or end of a flood; costs at most some 50 microseconds.
 
@@ -49,7 +43,6 @@ class SynproxyCounters:
         """
         if not any(virtual.syn_proxy for virtual in spec.virtual_servers):
             self._report_flood(self._watch.stop())
-            self._any_rate.stop()
             self.snapshot = None
             return
         values = dict(self._read())
@@ -59,7 +52,6 @@ class SynproxyCounters:
         before, self.snapshot = self.snapshot or seen, seen
         syns = growth(before.syns, seen.syns)
         handshakes = growth(before.handshakes, seen.handshakes)
-        self._any_rate.on_growth(now, syns, handshakes)
         self._watch.bound = spec.syn_flood_rate
         self._report_flood(self._watch.on_growth(now, syns, handshakes))
 

@@ -34,6 +34,7 @@ from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.daemon.director import reconciler, upkeep
 from lvskeeper.daemon.director.rules import nft_ruleset, service_cookies, xdp_answers
 from lvskeeper.daemon.director.rules.service_cookies import ServiceCookies
+from lvskeeper.kernel.nft.cookie_sets import read_floods
 from lvskeeper.lab.clients.longlived import connect_in
 from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import nginx_server
@@ -255,17 +256,31 @@ async def test_services_with_the_bare_word_share_the_table(lab, tmp_path, monkey
         assert (cookies.on, cookies.above, cookies.total) == (False, 12 * RATE, 12 * RATE)
 
 
-async def test_real_clients_above_a_computed_rate_are_no_flood(lab, tmp_path):
-    config = POOL + service(VIP4, 80, "syn_proxy\nladdr_ports 10000-10479")
-    async with running(lab, tmp_path, config) as here:
-        counters = here.component(ServiceCookies)._counters
-        while not here.named("syn_cookies_on"):
-            await asyncio.to_thread(ask, lab.client, VIP4, 80)
-        cookies = await cookies_of(here, VIP4)
-        assert (cookies.on, cookies.above, cookies.is_busy) == (True, 2, True)
-        with flooding(lab, VIP4):
-            await here.until(lambda: counters.is_forged)
-            assert not (await cookies_of(here, VIP4)).is_busy
+async def test_real_clients_above_a_computed_rate_are_no_flood_beside_one(lab, tmp_path):
+    lines = "syn_proxy\nladdr_ports 10000-10479"
+    async with running(
+        lab, tmp_path, POOL + service(VIP4, 80, lines) + service(VIP6, 80, lines)
+    ) as here:
+        forged = here.component(ServiceCookies)._forged
+        await here.until(lambda: here.component(ServiceCookies)._states)
+        with flooding(lab, VIP6):
+            while (await cookies_of(here, VIP6)).is_busy or not forged._watches:
+                await asyncio.to_thread(ask, lab.client, VIP4, 80)
+            flood, clients = [await cookies_of(here, vip) for vip in (VIP6, VIP4)]
+        assert (flood.on, flood.above, flood.is_busy) == (True, 2, False)
+        assert (clients.on, clients.above, clients.is_busy) == (True, 2, True)
+
+
+@NEEDS_PROGRAMS
+async def test_nftables_sees_each_pulse_of_a_flood_beside_xdp(lab, tmp_path, monkeypatch):
+    monkeypatch.setattr(service_cookies, "XDP_DELAY", 0.0)
+    async with running(lab, tmp_path, text()) as here:
+        burst(lab, VIP4)
+        await here.until(lambda: here.named("xdp_changed"))
+        await here.until(lambda: max(read_floods().flooded.values()) < FLOOD_TIMEOUT - 3)
+        lab.director.run(["conntrack", "-F"])  # each burst has the same ports
+        burst(lab, VIP4)
+        assert max(read_floods().flooded.values()) > FLOOD_TIMEOUT - 3
 
 
 def answer_to_syn(lab: Laboratory, vip: str, mac: str = "") -> Ether | None:
