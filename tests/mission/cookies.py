@@ -4,7 +4,9 @@ Each path returns what its clients have seen, with IPv4 and with IPv6.
 """
 
 import contextlib
+import itertools
 import os
+import socket
 import time
 from collections import Counter
 
@@ -25,6 +27,9 @@ REPEATS = 3
 """In a flood, XDP answers some of the clients, and nftables the others."""
 QUICK = 0.9
 """Seconds; a repeated handshake takes one."""
+KEPT_PORTS = itertools.count(50_001, 2)
+"""The LIP has these too, and the kernel gives clients even ports."""
+TCP_REPAIR = 19
 HONEST_RATE = 10
 SUDDEN_RATE, SUDDEN_SECONDS = 2000, 8
 SLOW_SECONDS = 130
@@ -98,6 +103,26 @@ def server_speaks_first(site):
     return _each(work)
 
 
+def server_speaks_first_and_has_an_old_connection(site):
+    def greeting(vip, port):
+        family = socket.AF_INET6 if ":" in vip else socket.AF_INET
+        with inside(site.remote.name, lambda: socket.socket(family)) as sock:
+            sock.settimeout(ANSWER_TIMEOUT)
+            sock.bind(("", port))
+            sock.connect((vip, GREETING))
+            banner = sock.recv(100)
+            sock.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # it closes without a packet
+            return banner
+
+    def work(vip):
+        first = greeting(vip, port := next(KEPT_PORTS))
+        forgetting = ["conntrack", "-D", "-d", vip, "-p", "tcp", "--sport", str(port)]
+        site.hosts[site.master].run(forgetting)
+        return first, greeting(vip, port)
+
+    return _each(work, 1)
+
+
 def server_with_cookies(site):
     def work(vip):
         with greeted(site.remote, vip, GREETING, timeout=ANSWER_TIMEOUT) as greeting:
@@ -132,6 +157,7 @@ PATHS = (
     no_timestamps,
     options_without_timestamps,
     server_speaks_first,
+    server_speaks_first_and_has_an_old_connection,
     server_with_cookies,
     server_resets,
 )

@@ -45,7 +45,7 @@ virtual_ipaddress_excluded {{\n{SECOND_VIP6}\n}}
 local_address_group second {{\n{"\n".join(SECOND_LIPS)}\n}}
 """ + "".join(
     f"virtual_server {vip} {port} {{\nprotocol TCP\nlb_kind FNAT\nladdr_group_name second\n"
-    f"{FEW_PORTS}\nreal_server {server} {port} {{\n}}\n}}\n"
+    f"{FEW_PORTS}\nredispatch\nreal_server {server} {port} {{\n}}\n}}\n"
     for (vip, port), server in SERVICES.items()
 )
 
