@@ -90,7 +90,10 @@ def test_changes_name_the_service_and_its_cookies_and_keep_the_hooks() -> None:
     assert planned(director(), set()) == gone
     steps = planned(director(cookies=False), {WEB})
     assert steps[-2:] == gone
-    assert not any("hook" in line or "cookie_" in line for line in steps)
+    # Only the chain of its own segment size goes with the service.
+    assert [line for line in steps if "hook" in line or "cookie_" in line] == [
+        "change nftables ruleset: chain cookie_mss4.1220 is not lvskeeper's"
+    ]
     assert "set fragment4 is missing" in " ".join(planned(director(fragments=True), {WEB}))
 
 
