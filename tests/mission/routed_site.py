@@ -19,6 +19,8 @@ SECOND_VIP6 = "2001:db8::11"
 VIPS = SECOND_VIP, SECOND_VIP6
 SECOND_LIPS = "192.0.2.202", "2001:db8::202"
 NEAR_SERVERS, FAR_SERVERS = (SERVERS[0], "2001:db8::21"), ("10.8.0.2", "fd08::2")
+SPARES = {SECOND_VIP: SERVERS[1], SECOND_VIP6: "2001:db8::22"}
+"""Second servers, without which `redispatch` is off."""
 REMOTE_CLIENTS = "10.1.0.2", "fd01::2"
 ROUTER = "192.0.2.254", "2001:db8::fe"
 NEAR, FAR, GREETING = 81, 82, 25
@@ -45,7 +47,9 @@ virtual_ipaddress_excluded {{\n{SECOND_VIP6}\n}}
 local_address_group second {{\n{"\n".join(SECOND_LIPS)}\n}}
 """ + "".join(
     f"virtual_server {vip} {port} {{\nprotocol TCP\nlb_kind FNAT\nladdr_group_name second\n"
-    f"{FEW_PORTS}\nredispatch\nreal_server {server} {port} {{\n}}\n}}\n"
+    f"{FEW_PORTS}\nreal_server {server} {port} {{\n}}\n"
+    + (f"redispatch\nreal_server {SPARES[vip]} {port} {{\n}}\n" if port == GREETING else "")
+    + "}\n"
     for (vip, port), server in SERVICES.items()
 )
 
@@ -96,7 +100,7 @@ class RoutedSite(Site):
         )
         backup.ip(*_addressing("eth0", "192.0.2.3", "2001:db8::3"), *_via(*ROUTER))
         Namespace("director").ip(*_addressing("eth0", "2001:db8::2"), *_via(*ROUTER))
-        self.servers.ip(*_addressing("eth0", NEAR_SERVERS[1]))
+        self.servers.ip(*_addressing("eth0", NEAR_SERVERS[1], SPARES[SECOND_VIP6]))
 
     @contextlib.contextmanager
     def running(self):
