@@ -20,6 +20,7 @@ from scapy.layers.inet6 import IPv6
 from scapy.layers.l2 import Ether
 from support.daemon.director_site import Site, site
 from support.harness.steady_clock import unqueued_time
+from support.ipvs.entries import key
 from support.ipvs.fake_ipvs import FakeIpvs
 from support.kernel.toa import NEEDS_PROGRAMS
 from support.kernel.xdp import receiving_xdp
@@ -40,6 +41,8 @@ from lvskeeper.lab.netns import inside
 from lvskeeper.lab.servers import nginx_server
 from lvskeeper.lab.topology import CLIENT4, CLIENT6, FRONT, VIPS4, VIPS6, Laboratory, Plan
 from lvskeeper.lab.wire import ETH_P_ALL
+from lvskeeper.observe.status import explain
+from lvskeeper.observe.status import text as status_text
 from lvskeeper.observe.views.director import CookiesView
 from lvskeeper.units import format_address
 
@@ -234,7 +237,11 @@ async def test_the_bare_word_has_a_rate_that_follows_the_table(lab, tmp_path, mo
     monkeypatch.setattr(upkeep, "entry_limit", lambda: size)
     async with running(lab, tmp_path, POOL + service(VIP4, 80, "syn_proxy")) as here:
         await here.until(lambda: here.component(ServiceCookies)._states)
-        assert (await cookies_of(here, VIP4)).above == 260, "the ports of one LIP"
+        view = await here.director._describe(asyncio.get_running_loop().time())
+        (virtual,) = view.virtual_servers
+        assert virtual.cookies.above == 260, "the ports of one LIP"
+        assert status_text._cookies_of(virtual, 0).endswith("0 SYNs, limit 260/s")
+        assert "at most 260 SYNs a second" in str([*explain._cookies(virtual, 0)])
         burst(lab, VIP4)
         assert ask(lab.client, VIP4, 80).server == ORDINARY
         size = 240 * RATE
@@ -264,7 +271,7 @@ async def test_real_clients_above_a_computed_rate_are_no_flood_beside_one(lab, t
         forged = here.component(ServiceCookies)._forged
         await here.until(lambda: here.component(ServiceCookies)._states)
         with flooding(lab, VIP6):
-            while (await cookies_of(here, VIP6)).is_busy or not forged._watches:
+            while key(VIP6, 80) not in forged or not (await cookies_of(here, VIP4)).on:
                 await asyncio.to_thread(ask, lab.client, VIP4, 80)
             flood, clients = [await cookies_of(here, vip) for vip in (VIP6, VIP4)]
         assert (flood.on, flood.above, flood.is_busy) == (True, 2, False)
@@ -338,7 +345,7 @@ async def test_xdp_answers_a_flood(
         xdp = here.component(ServiceCookies)._xdp
         lab.director.ip(f"addr del {vip}/{128 if ':' in vip else 32} dev lo")
         await here.until(
-            lambda: not any(vip == format_address(key.address) for key in xdp.services)
+            lambda: not any(vip == format_address(one.address) for one in xdp.services)
         )
         assert answer_to_syn(lab, vip) is None, "the address is the peer's now"
         assert xdp_mode(lab) == (2 if cookies == "always" else 0), (
