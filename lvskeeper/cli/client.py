@@ -14,7 +14,8 @@ import msgspec
 from lvskeeper.cli.defaults import DEFAULT_RUN_DIR
 from lvskeeper.cli.running_daemons import further_daemons
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.observe.views.snapshot import API_VERSION, SOCKET_NAME, Failure, Problem, Snapshot
+from lvskeeper.observe.views.snapshot import API_VERSION, SOCKET_NAME, ErrorView, Failure, Snapshot
+lazy from lvskeeper.observe.problems.listing import with_list
 
 REQUEST_TIMEOUT: Final = 60.0
 """Seconds for a request; the first one after a start also waits for an import."""
@@ -52,10 +53,10 @@ class Client:
         self._path = run_dir / SOCKET_NAME
 
     def snapshot(self, virtual_server: str | None = None) -> Snapshot:
-        """Return the state of the daemon; its problems name the roles that did not answer.
+        """Return the state of the daemon.
 
-        With *virtual_server*, the snapshot may omit the other virtual servers and the kernel's
-        data.
+        With *virtual_server*, the snapshot may omit the other virtual servers, the kernel's
+        data and most problems.
         """
         query = ""
         if virtual_server is not None:
@@ -64,7 +65,9 @@ class Client:
         status, body = self.exchange("GET", f"/snapshot{query}")
         # If a role has a problem, the status is not 200, but the body is still a snapshot.
         if status == 200 or b'"daemon"' in body[:64]:
-            return _decode(body, Snapshot)
+            snapshot = _decode(body, Snapshot)
+            # The empty list of 1.0.0 must not be taken for "no problem".
+            return snapshot if snapshot.daemon.lists_problems else with_list(snapshot)
         raise problem_of(body)
 
     def get[View](self, path: str, kind: type[View]) -> View:
@@ -166,7 +169,7 @@ def problem_of(body: bytes) -> OperatorError:
     try:
         problem = msgspec.json.decode(body, type=Failure).error
     except msgspec.DecodeError:
-        problem = Problem("internal", f"the daemon answered {body[:200]!r}")
+        problem = ErrorView("internal", f"the daemon answered {body[:200]!r}")
     status = STATUSES.get(problem.code, ExitStatus.INTERNAL)
     return OperatorError(problem.message, status=status, hint=problem.hint)
 

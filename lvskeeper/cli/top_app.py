@@ -18,7 +18,6 @@ from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.event_ring import Entry, EventsView
 from lvskeeper.observe.status.peers import peer_lines
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import briefly, headline, verdict
 from lvskeeper.observe.status.text import SECTIONS
 from lvskeeper.observe.views.snapshot import Snapshot
@@ -265,7 +264,7 @@ def _first_table(snapshot: Snapshot) -> str:
 
 def head_text(snapshot: Snapshot, lines: int) -> str:
     """Return the verdict, and the problems and peers in at most so many more *lines*."""
-    problems = list_problems(snapshot)
+    problems = snapshot.problems
     whole = problems if len(problems) <= lines else problems[: lines - 1]
     shown = [f"{snapshot.daemon.host}: {verdict(snapshot, problems)}"]
     shown += (f"PROBLEM: {headline(problem)}" for problem in whole)

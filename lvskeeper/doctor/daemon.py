@@ -1,17 +1,16 @@
 """What the running daemon lacks, and whether the service or one of its processes keeps dying."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from typing import Final
 
-from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.daemon.compile.service import Service
 from lvskeeper.doctor.findings import Finding, carried, problem, warning
 from lvskeeper.doctor.weights import weights
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import TO_DOCTOR, Cost, ProblemKind
-from lvskeeper.observe.status.problem_list import OFTEN, ProblemEntry, list_problems
+from lvskeeper.observe.problems.daemon import OFTEN
 from lvskeeper.observe.status.problem_text import headline
 from lvskeeper.observe.views.snapshot import DEATH_TIMEOUT, Snapshot
-from lvskeeper.sysctl_command import settings_of
 from lvskeeper.units import format_count
 
 _TOPICS: Final = {
@@ -29,10 +28,7 @@ _BETWEEN: Final = frozenset({"activating", "deactivating"})
 
 def running(snapshot: Snapshot) -> Iterator[Finding]:
     """Yield what a running daemon reports about itself."""
-    rules = snapshot.peers_blocked
-    if snapshot.director:
-        rules = (*snapshot.director.blocking, *rules)
-    yield from (finding_of(entry, rules) for entry in list_problems(snapshot))
+    yield from map(finding_of, snapshot.problems)
     if snapshot.router is not None:
         yield from weights(snapshot.router.instances)
     sync = snapshot.director.state_sync if snapshot.director else None
@@ -40,15 +36,13 @@ def running(snapshot: Snapshot) -> Iterator[Finding]:
         yield carried(sync)
 
 
-def finding_of(entry: ProblemEntry, rules: Iterable[BlockingRule]) -> Finding:
-    """Return a problem of the daemon with the step of ``status``; *rules* may have caused it."""
-    is_outage = entry.cost is Cost.OUTAGE and not entry.is_ordered
-    report = problem if entry.kind.is_defect or is_outage else warning
-    settings = settings_of(entry.step)
-    step = entry.step if settings else f"({entry.step.removesuffix(TO_DOCTOR)})"
-    step = next((rule.command for rule in rules if str(rule) == entry.cause), step)
-    found = report(_TOPICS.get(entry.kind, "daemon"), headline(entry), step)
-    return found.about(entry.kind, settings[0] if settings else entry.subject).verbatim()
+def finding_of(found: Problem) -> Finding:
+    """Return a problem of the daemon with the remedy of ``status``."""
+    is_outage = found.cost is Cost.OUTAGE and not found.is_ordered
+    report = problem if found.kind.is_defect or is_outage else warning
+    step = found.command or f"({found.remedy.removesuffix(TO_DOCTOR)})"
+    finding = report(_TOPICS.get(found.kind, "daemon"), headline(found), step)
+    return finding.about(found.kind, found.subject).verbatim()
 
 
 def restarts(service: Service, age: float | None) -> Iterator[Finding]:

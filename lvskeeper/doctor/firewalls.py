@@ -11,9 +11,9 @@ from lvskeeper.core.firewall.listing import FirewallTable
 from lvskeeper.core.firewall.peers import PeerFlow, stopping_rules
 from lvskeeper.core.ipvs.types import Protocol
 from lvskeeper.core.vrrp.served_ports import Port, is_admin_port
-from lvskeeper.daemon.control.peer_firewall import device_to, flows_of
 from lvskeeper.daemon.director.base.desired_ruleset import copies_nat
 from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_tracking, read_ways
+from lvskeeper.daemon.runtime.peer_flows import device_to, flows_of
 from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
 from lvskeeper.doctor.local_programs import checked_ports, service_listeners
 from lvskeeper.doctor.virtual_addresses import is_gateway

@@ -252,7 +252,7 @@ def _sysctl(finding: Sysctl, *, needed: bool, kept: bool) -> Finding:
     text = f"{name} is {finding.found}, not {value}: {finding.requirement.consequence}"
     report = problem if needed else warning
     found = report("sysctls", text, sysctl_command({name: value}))
-    return found.about(ProblemKind.KERNEL_REFUSES, f"{name}={value}")
+    return found.about(ProblemKind.KERNEL_REFUSES, name)
 
 
 def capabilities(needs: Needs) -> Iterator[Finding]:

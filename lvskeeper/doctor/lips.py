@@ -9,7 +9,6 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.redispatch.refused_lips import FullnatServers, refusals_of
 from lvskeeper.doctor.findings import Finding, Needs, note, ok, problem, sampled
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import LIPS
 from lvskeeper.probes.from_lips import (
     MAX_CONCURRENT_SERVERS,
     MAX_LIPS,
@@ -19,6 +18,8 @@ from lvskeeper.probes.from_lips import (
 from lvskeeper.units import Address
 
 MAX_SERVERS: Final = 200
+
+LIPS: Final = ProblemKind.LIPS_REFUSED.heading
 
 
 def refused_lips(needs: Needs) -> Iterator[Finding]:
@@ -35,9 +36,7 @@ def refused_lips(needs: Needs) -> Iterator[Finding]:
     yield from sampled(LIPS, MAX_LIPS, max(map(len, lips.values())), "LIPs")
     verdicts = asyncio.run(_examine(lips))
     for found in refusals_of(verdicts):
-        yield problem(LIPS, found.text, f"({found.hint})").about(
-            ProblemKind.LIPS_REFUSED, found.part
-        )
+        yield problem(LIPS, found.text, f"({found.remedy})").about(found.kind, found.subject)
     if verdicts and not any(verdicts.values()):
         yield ok(LIPS, f"all real servers that answer ({len(verdicts)}) accept them")
 

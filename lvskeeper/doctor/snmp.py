@@ -11,7 +11,6 @@ from lvskeeper.core.snmp.agentx import MAX_BODY_SIZE, InvalidMessageError
 from lvskeeper.core.snmp.session import Session
 from lvskeeper.daemon.snmp.master_socket import SOCKET_TIMEOUT, connect
 from lvskeeper.doctor.findings import Finding, ok, problem
-from lvskeeper.observe.events.notify import SnmpFailed
 from lvskeeper.observe.problem_kinds import ProblemKind
 
 
@@ -36,7 +35,9 @@ def snmpd(socket: str, user: str) -> Iterator[Finding]:
         ).about(ProblemKind.SNMP_FAILS, "")  # fmt: skip
     except (OSError, InvalidMessageError) as error:
         reason = getattr(error, "strerror", None) or error
-        found = problem("SNMP", f"no snmpd answers at {socket}: {reason}", f"({SnmpFailed.CURE})")
+        found = problem(
+            "SNMP", f"no snmpd answers at {socket}: {reason}", f"({ProblemKind.SNMP_FAILS.step})"
+        )
         yield found.about(ProblemKind.SNMP_FAILS, "")
     else:
         yield ok("SNMP", f"snmpd accepts sub-agents at {socket}")

@@ -100,7 +100,7 @@ def announced(needs: Needs, running: Collection[str]) -> Iterator[Finding]:
 def only_addresses(needs: Needs, run_dir: Path) -> Iterator[Finding]:
     """Yield the virtual addresses that seem to be this machine's own; no VRRP daemon may run."""
     for found in map(why_kept, kept_addresses(needs.router, run_dir) if needs.router else ()):
-        yield problem("VIPs", found.text, f"({found.hint})")
+        yield problem("VIPs", found.text, f"({found.remedy})")
 
 
 def peers(needs: Needs, network: Network) -> Iterator[Finding]:

@@ -1,7 +1,7 @@
 """The kinds of problems: what each means, what it costs clients, and what to do first."""
 
-from enum import Enum
-from typing import Final, NamedTuple, final
+from enum import Enum, StrEnum, auto
+from typing import Final, NamedTuple, Self, final, override
 
 
 @final
@@ -16,20 +16,30 @@ class Cost(Enum):
     """It affects only monitoring."""
 
 
+@final
 class _Facts(NamedTuple):
     cost: Cost
     meaning: str
-    """What was observed."""
     effect: str
-    """What clients notice."""
     step: str
-    """``{}`` stands for the subject."""
-    alert: str = ""
-    """The alert that has its details; without one, a general alert names it."""
-    is_defect: bool = False
-    """Whether something that the configuration needs does not work on this machine."""
-    stops_ready: bool = True
-    """Whether ``status --is-ready`` fails: not if this director serves as well as its peer."""
+    heading: str
+    alert: str
+    is_defect: bool
+    stops_ready: bool
+
+
+def _kind(
+    cost: Cost,
+    meaning: str,
+    effect: str,
+    step: str,
+    *,
+    heading: str = "",
+    alert: str = "",
+    is_defect: bool = False,
+    stops_ready: bool = True,
+) -> tuple[auto, _Facts]:
+    return auto(), _Facts(cost, meaning, effect, step, heading, alert, is_defect, stops_ready)
 
 
 ELSEWHERE: Final = "Clients do not come to this director now, and it could not serve them."
@@ -63,10 +73,40 @@ _TWO_PLACES: Final = "Clients reach either machine, and lose their connections w
 
 
 @final
-class ProblemKind(_Facts, Enum):
-    """A kind of problem; its name in lower case is the label ``kind`` of the metric."""
+class ProblemKind(StrEnum):
+    """A kind of problem; programs know it by its name in lower case."""
 
-    PROCESS_SILENT = _Facts(
+    cost: Cost
+    meaning: str
+    """What was observed."""
+    effect: str
+    """What clients notice."""
+    step: str
+    """What to do first; ``{}`` stands for the subject."""
+    heading: str
+    """How its text begins, where a component words the rest."""
+    alert: str
+    """The alert that has its details; without one, a general alert names it."""
+    is_defect: bool
+    """Whether something that the configuration needs does not work on this machine."""
+    stops_ready: bool
+    """Whether ``status --is-ready`` fails: not if this director serves as well as its peer."""
+
+    def __new__(cls, label: str, facts: _Facts | None = None) -> Self:
+        """Make the kind named *label*."""
+        assert facts is not None  # only a lookup by label has none
+        kind = str.__new__(cls, label)
+        kind._value_ = label
+        vars(kind).update(facts._asdict())
+        return kind
+
+    @classmethod
+    @override
+    def _missing_(cls, value: object) -> ProblemKind:
+        """Let a command show the problems of a daemon of a later version."""
+        return cls.FEATURE_FAILS
+
+    PROCESS_SILENT = _kind(
         Cost.RISK,
         "A process of the daemon does not answer.",
         _NO_REACTION,
@@ -75,7 +115,7 @@ class ProblemKind(_Facts, Enum):
         alert="RoleSilent",
         is_defect=True,
     )
-    PROCESS_DIES = _Facts(
+    PROCESS_DIES = _kind(
         Cost.RISK,
         "A process of the daemon has died several times in a few minutes.",
         "Each restart delays the reaction to a failure.",
@@ -84,7 +124,7 @@ class ProblemKind(_Facts, Enum):
         is_defect=True,
     )
 
-    ADDRESS_MISSING = _Facts(
+    ADDRESS_MISSING = _kind(
         Cost.OUTAGE,
         "A master's virtual address is not in the kernel.",
         "Its clients get no answer.",
@@ -94,7 +134,7 @@ class ProblemKind(_Facts, Enum):
         alert="KernelMismatch",
         is_defect=True,
     )
-    ADDRESS_ON_BACKUP = _Facts(
+    ADDRESS_ON_BACKUP = _kind(
         Cost.RISK,
         "A director that is not master has a virtual address.",
         _TWO_PLACES,
@@ -103,14 +143,14 @@ class ProblemKind(_Facts, Enum):
         alert="KernelMismatch",
         is_defect=True,
     )
-    ADDRESS_CLAIMED = _Facts(
+    ADDRESS_CLAIMED = _kind(
         Cost.OUTAGE,
         "Another machine answers for a virtual address, and sends no adverts.",
         _TWO_PLACES,
         f"If no VRRP daemon runs there, remove the address there. If one does: {_LOST_ADVERTS}",
         is_defect=True,
     )
-    TWO_MASTERS = _Facts(
+    TWO_MASTERS = _kind(
         Cost.OUTAGE,
         "Two directors advertise as master of one instance.",
         _TWO_PLACES,
@@ -118,76 +158,78 @@ class ProblemKind(_Facts, Enum):
         alert="TwoMasters",
         is_defect=True,
     )
-    ADVERTS_REJECTED = _Facts(
+    ADVERTS_REJECTED = _kind(
         Cost.RISK,
         "A peer's adverts arrive, but do not match this director's settings.",
         "The directors cannot agree on one master.",
         "Give all directors the same virtual_router_id, version, advert_int and authentication, "
         "and reload.",
+        heading="rejected adverts",
         is_defect=True,
     )
-    ADVERTS_BLOCKED = _Facts(
+    ADVERTS_BLOCKED = _kind(
         Cost.RISK,
         "This director cannot send or receive adverts on an interface.",
         "A second director may become master.",
         "Let the firewall pass IP protocol 112. For a port of a bridge or a bond, name the bridge"
         " or the bond as `interface`.",
+        heading="blocked adverts",
         is_defect=True,
     )
-    PEER_FIREWALL = _Facts(
+    PEER_FIREWALL = _kind(
         Cost.RISK,
         "A firewall on this machine drops what the directors send each other.",
         "A fail-over may fail, cut connections, or give two masters.",
         "Open the firewall for the other directors; `lvskeeper doctor` prints the command.",
         is_defect=True,
     )
-    ADDRESSES_DIFFER = _Facts(
+    ADDRESSES_DIFFER = _kind(
         Cost.RISK,
         "The master has virtual addresses that this backup's file lacks.",
         "After a fail-over, no director has these addresses.",
         "Give all directors the same virtual_ipaddress, and reload.",
     )
-    VIP_NOT_SERVED = _Facts(
+    VIP_NOT_SERVED = _kind(
         Cost.OUTAGE,
         "A program of the master listens, or passes its check, and serves no client at the VIP.",
         "Clients get no answer, and the addresses stay here.",
         "Let the program listen on all addresses, and reply from the address that was asked.",
     )
-    VIP_PORT_GONE = _Facts(
+    VIP_PORT_GONE = _kind(
         Cost.OUTAGE,
         "A port that listened at the VIP has closed, and all trackers pass.",
         "If it has clients, they are refused, and the addresses stay here.",
         "Let that program run and listen on all addresses; a `vrrp_check` moves the VIP when it "
         "stops. If the port is meant to be closed, run `lvskeeper reload`.",
     )
-    OWN_ADVERTS_ARRIVE = _Facts(
+    OWN_ADVERTS_ARRIVE = _kind(
         Cost.RISK,
         "Adverts arrive from this director's own address.",
         "If another director has that address, both stay master.",
         "Find the machine with the same address, or the network loop that returns adverts.",
         stops_ready=False,
     )
-    NO_MASTER = _Facts(
+    NO_MASTER = _kind(
         Cost.OUTAGE,
         "No joined director is master of an instance, and none can take over.",
         "No director has its addresses, so its clients get no answer.",
         "Repair the fault on one of the directors; `lvskeeper explain instance {}` there names it.",
     )
-    NO_PRIMARY = _Facts(
+    NO_PRIMARY = _kind(
         Cost.OUTAGE,
         "With `primary_only`, the check does not pass here, and no master advertises.",
         "No director has its addresses, unless adverts are lost on the way here.",
         "Promote a database, or start lvskeeper on the primary. If this is the primary, correct "
         "the check. If another director is master, let the firewalls pass IP protocol 112.",
     )
-    TWO_PRIMARIES = _Facts(
+    TWO_PRIMARIES = _kind(
         Cost.OUTAGE,
         "With `primary_only`, the check passes on two directors.",
         "The addresses stay with the master, and writes to the wrong primary will be lost.",
         "Find the stale primary with the database's own tool, and demote or stop it. If there is "
         "none, the master's file lacks `primary_only`, or the check does not test the role.",
     )
-    MASTER_UNKNOWN = _Facts(
+    MASTER_UNKNOWN = _kind(
         Cost.RISK,
         "A backup or a replica has had no master for 30 s, and does not take over.",
         "If another director serves them, one more fault can give two masters, or none.",
@@ -195,14 +237,15 @@ class ProblemKind(_Facts, Enum):
         "`lvskeeper explain instance {}` says what this one waits for.",
         stops_ready=False,
     )
-    CHECK_CANNOT_RUN = _Facts(
+    CHECK_CANNOT_RUN = _kind(
         Cost.RISK,
         "A `vrrp_check` cannot run, because of a fault on this director.",
         "Whether the service works is unknown, and its failure would not be noticed.",
         "Repair the file that the problem names, or raise the limit that the daemon has reached.",
+        heading="vrrp_check",
         is_defect=True,
     )
-    FAST_FAILOVER_OFF = _Facts(
+    FAST_FAILOVER_OFF = _kind(
         Cost.RISK,
         "A backup with `fast_failover` has no BFD session to its master that it can trust.",
         "A fail-over relies on adverts, and so takes longer.",
@@ -210,21 +253,22 @@ class ProblemKind(_Facts, Enum):
         "event vrrp_bfd_false_alarm, this ends by itself.",
         stops_ready=False,
     )
-    FIFO_FAILS = _Facts(
+    FIFO_FAILS = _kind(
         Cost.RISK,
         "A notify FIFO cannot be used or is full, or its reader has failed.",
         "If its reader moves an address or starts a service, clients are not served.",
         "Repair the FIFO or its reader, and reload; or remove the keyword.",
+        heading="notify FIFO",
         stops_ready=False,
     )
-    UNHEALTHY_MASTER = _Facts(
+    UNHEALTHY_MASTER = _kind(
         Cost.OUTAGE,
         "A tracked check, script or process fails on the master.",
         "No healthy director has taken over, so clients still come to this one.",
         "Repair what it tests, on either director; `lvskeeper explain instance {}` has details.",
         alert="InstanceImpaired",
     )
-    INSTANCE_FAULT = _Facts(
+    INSTANCE_FAULT = _kind(
         Cost.RISK,
         "An instance is in FAULT: something that it needs or tracks has failed.",
         "Clients are served only if another director is master; this one cannot be.",
@@ -232,7 +276,7 @@ class ProblemKind(_Facts, Enum):
         "itself. `lvskeeper explain instance {}` names each fault.",
         alert="InstanceFault",
     )
-    INSTANCE_IMPAIRED = _Facts(
+    INSTANCE_IMPAIRED = _kind(
         Cost.RISK,
         "An instance has a fault that its peers may have too, and so has priority 1.",
         "This director is only the last resort: it is master if no healthy one can be.",
@@ -240,70 +284,73 @@ class ProblemKind(_Facts, Enum):
         "`lvskeeper explain instance {}` names it.",
         alert="InstanceImpaired",
     )
-    TRACKER_FAILS = _Facts(
+    TRACKER_FAILS = _kind(
         Cost.RISK,
         "A tracker with a weight fails, which only lowers the priority.",
         "Whenever this director is master, clients come to it despite the failure.",
         "Repair what it tests; `lvskeeper explain instance {}` has its result. To let such a "
         "failure always move the addresses, write `weight impaired`.",
     )
-    TAKEOVER_HELD = _Facts(
+    TAKEOVER_HELD = _kind(
         Cost.RISK,
         "A backup waits although its priority would make it master.",
         "Clients stay with the present master meanwhile.",
         "Most waits end by themselves. If this one returns or lasts, repair the link, the full "
         "table or the resource that `lvskeeper explain instance {}` names.",
     )
-    NOTIFY_FAILED = _Facts(
+    NOTIFY_FAILED = _kind(
         Cost.RISK,
         "The notify script for an instance's present state has failed.",
         "If the script moves an address or starts a service, clients are not served.",
         "`lvskeeper events -e script_failed` names the script, with its output. Run that script.",
+        heading="notify",
     )
-    RESOURCE_FAILS = _Facts(
+    RESOURCE_FAILS = _kind(
         Cost.OUTAGE,
         "A resource does not start on the master, or fails soon after.",
         "Clients that need it are not served; lvskeeper keeps trying.",
         "Repair it, or give a slow one more `warmup`; `lvskeeper explain instance {}` has details.",
         alert="ResourceFails",
     )
-    RESOURCE_CRASHES = _Facts(
+    RESOURCE_CRASHES = _kind(
         Cost.RISK,
         "The program of a resource stops working again and again.",
         "Its clients fail each time, until lvskeeper has restarted it.",
         "Read the program's log, and `lvskeeper events -e resource_failed`. This problem expires.",
         stops_ready=False,
     )
-    RESOURCE_STAYS = _Facts(
+    RESOURCE_STAYS = _kind(
         Cost.RISK,
         "A resource does not stop.",
         "It may run on two directors; lvskeeper keeps trying.",
         "Stop it by hand; `lvskeeper explain instance {}` has the output of the command.",
         alert="ResourceFails",
     )
-    RESOURCE_GAVE_WAY = _Facts(
+    RESOURCE_GAVE_WAY = _kind(
         Cost.RISK,
         "A resource did not start here, so this director gave way.",
         "If this director must take over, it may fail again.",
         _TRY_AGAIN,
     )
-    SILENT_LINK = _Facts(
+    SILENT_LINK = _kind(
         Cost.RISK,
         "A link has its carrier, but passes no heartbeats between the directors.",
         "Clients are served only by a director whose link works.",
         "Check its cable and its switch port.",
+        heading="silent link",
         alert="SilentLink",
         is_defect=True,
     )
-    ADVERTS_MISSING = _Facts(
+    ADVERTS_MISSING = _kind(
         Cost.RISK,
         "A backup gets no adverts, although its master sends them.",
         "One more fault can give two masters.",
         _LOST_ADVERTS,
+        heading="adverts",
         alert="AdvertsMissing",
         is_defect=True,
     )
-    BFD_DOWN = _Facts(
+    BFD_DOWN = _kind(
         Cost.RISK,
         "A configured BFD session is down.",
         "What tracks this session counts it as failed.",
@@ -312,7 +359,7 @@ class ProblemKind(_Facts, Enum):
         alert="BfdDown",
     )
 
-    FIREWALL = _Facts(
+    FIREWALL = _kind(
         Cost.OUTAGE,
         "A firewall on this machine stops the clients of a service.",
         "Clients get no answer.",
@@ -320,7 +367,7 @@ class ProblemKind(_Facts, Enum):
         alert="KernelMismatch",
         is_defect=True,
     )
-    SERVICE_DOWN = _Facts(
+    SERVICE_DOWN = _kind(
         Cost.OUTAGE,
         "A virtual server has no real server in service.",
         "No real server gets its clients.",
@@ -328,20 +375,22 @@ class ProblemKind(_Facts, Enum):
         "says why each is out.",
         alert="VirtualServerDown",
     )
-    SERVICE_SILENT = _Facts(
+    SERVICE_SILENT = _kind(
         Cost.OUTAGE,
         "Clients reach a virtual server, and no reply comes back.",
         "Clients get no answer.",
         _NO_REPLIES,
         alert="VirtualServerSilent",
     )
-    LIPS_REFUSED = _Facts(
+    LIPS_REFUSED = _kind(
         Cost.OUTAGE,
         "A real server answers the director's own address, but not its LIPs.",
         "Clients that get such a LIP and server fail, although the checks pass.",
-        "Let the real server's firewall admit all LIPs, and give it a route to them.",
+        "Admit the LIPs in the firewall of the real server. If it admits them, check its route to "
+        "them, and that no other machine has them.",
+        heading="LIPs",
     )
-    QUORUM_LOST = _Facts(
+    QUORUM_LOST = _kind(
         Cost.RISK,
         "A virtual server has less weight in service than its quorum.",
         "Too few real servers carry the whole load.",
@@ -349,7 +398,7 @@ class ProblemKind(_Facts, Enum):
         "explain vs {}` says why each is out.",
         alert="QuorumLost",
     )
-    SERVICE_IN_DOUBT = _Facts(
+    SERVICE_IN_DOUBT = _kind(
         Cost.RISK,
         "The checks pass, but something else shows that clients fail.",
         "Some or all of its clients may get no answer.",
@@ -358,29 +407,31 @@ class ProblemKind(_Facts, Enum):
         + TO_DOCTOR,
         stops_ready=False,
     )
-    PROXY_MISMATCH = _Facts(
+    PROXY_MISMATCH = _kind(
         Cost.RISK,
         "A real server does not expect the PROXY header that it gets, or misses one.",
         "The clients of that server fail, or its check keeps it down.",
         "Switch the PROXY protocol on both in the real server and in the file, or in neither.",
+        heading="PROXY header",
         is_defect=True,
         stops_ready=False,
     )
-    CERTIFICATE_EXPIRES = _Facts(
+    CERTIFICATE_EXPIRES = _kind(
         Cost.RISK,
-        "The certificate of a real server expires within `expiry_warning`, or has expired.",
-        "Clients that verify it fail once it has expired.",
+        "The certificate of a real server or of a joined director expires soon, or has expired.",
+        "Those who verify it fail once it has expired.",
         "Renew the certificate on that server.",
+        heading="expiry_warning",
         stops_ready=False,
     )
-    SYN_FLOOD = _Facts(
+    SYN_FLOOD = _kind(
         Cost.RISK,
         "SYNs arrive faster than the rate of `syn_proxy`.",
         "Real clients are served, at a higher cost for the director.",
         "If these are real clients, write a higher rate: `syn_proxy above N/s`.",
         stops_ready=False,
     )
-    SERVER_DOWN = _Facts(
+    SERVER_DOWN = _kind(
         Cost.RISK,
         "A real server fails its check.",
         _OTHERS,
@@ -388,7 +439,7 @@ class ProblemKind(_Facts, Enum):
         alert="RealServerDown",
         stops_ready=False,
     )
-    NO_SPARE = _Facts(
+    NO_SPARE = _kind(
         Cost.RISK,
         "Maintenance leaves a virtual server no real server to spare.",
         "Clients are served, but the failure of one more real server ends that.",
@@ -396,7 +447,7 @@ class ProblemKind(_Facts, Enum):
         alert="NoSpare",
         stops_ready=False,
     )
-    SERVER_SUSPECT = _Facts(
+    SERVER_SUSPECT = _kind(
         Cost.RISK,
         "A real server passes its checks, but has failed a client and a probe.",
         _OTHERS,
@@ -404,43 +455,45 @@ class ProblemKind(_Facts, Enum):
         alert="RealServerSuspect",
         stops_ready=False,
     )
-    CHECKS_LATE = _Facts(
+    CHECKS_LATE = _kind(
         Cost.RISK,
         "The director cannot make all checks in time.",
         "A failed server keeps getting clients for longer.",
         "Raise `delay_loop`, or use cheaper checks: `SSL_GET` costs the most.",
     )
-    PORTS_RUN_OUT = _Facts(
+    PORTS_RUN_OUT = _kind(
         Cost.RISK,
         "The LIPs of a group have few or no free ports toward a real server.",
         "New connections to that server fail when no port is left.",
         "Add addresses to the local_address_group.",
         alert="PortsRunOut",
     )
-    CONNTRACK_FULL = _Facts(
+    CONNTRACK_FULL = _kind(
         Cost.RISK,
         "The connection-tracking table is more than 80 % full.",
         "New connections fail when it is full.",
         "Raise net.netfilter.nf_conntrack_max.",
         alert="ConntrackFull",
     )
-    CONNTRACK_SMALL = _Facts(
+    CONNTRACK_SMALL = _kind(
         Cost.RISK,
         "The connection-tracking table is far too small for the services, and lvskeeper may not "
         "raise it.",
         "New connections fail when it is full.",
         "Raise net.netfilter.nf_conntrack_max.",
+        heading="conntrack",
         stops_ready=False,
     )
-    TABLE_FULL = _Facts(
+    TABLE_FULL = _kind(
         Cost.RISK,
         "The kernel's table of neighbours or of tracked connections is full, or nearly so.",
         "New clients may be dropped.",
         "Raise gc_thresh3 in net.ipv4.neigh.default and net.ipv6.neigh.default for neighbours, "
         "or net.netfilter.nf_conntrack_max for conntrack.",
+        heading="full table",
         stops_ready=False,
     )
-    SYNC_CUTS = _Facts(
+    SYNC_CUTS = _kind(
         Cost.RISK,
         "With `state_sync`, the peer lacks copies of the open connections.",
         "Clients are served, but must connect again after a fail-over.",
@@ -449,16 +502,26 @@ class ProblemKind(_Facts, Enum):
         alert="StateNotCarried",
     )
 
-    KERNEL_REFUSES = _Facts(
+    KERNEL_REFUSES = _kind(
         Cost.RISK,
         "The kernel refuses an address, a rule, a sysctl or another setting.",
         _MAY_FAIL,
         "Run `lvskeeper doctor`: it names a missing module, right or sysctl. Otherwise correct "
         "what the problem names in the file, and reload.",
+        heading="the kernel refuses",
         alert="SettingRefused",
         is_defect=True,
     )
-    FEATURE_FAILS = _Facts(
+    DRIFT_RETURNS = _kind(
+        Cost.RISK,
+        "Another program changes what lvskeeper has set in the kernel, again and again.",
+        "Clients fail each time, until lvskeeper has restored it.",
+        "Stop that program: a second keepalived or lvskeeper, a script with `ipvsadm`, `tc` or "
+        "`nft flush ruleset`, or a network manager. This problem expires.",
+        is_defect=True,
+        stops_ready=False,
+    )
+    FEATURE_FAILS = _kind(
         Cost.RISK,
         "The keyword that the problem names does not work on this machine.",
         "Clients that need this feature may fail.",
@@ -466,35 +529,36 @@ class ProblemKind(_Facts, Enum):
         "reload.",
         is_defect=True,
     )
-    FILE_UNUSABLE = _Facts(
+    FILE_UNUSABLE = _kind(
         Cost.RISK,
         "The daemon cannot read or write a file that it needs.",
         "Clients are served, but a restart may change how.",
         "Restore the file, let the daemon's user read or write it, or free space on its disk.",
+        heading="files",
         is_defect=True,
     )
-    PEER_SILENT = _Facts(
+    PEER_SILENT = _kind(
         Cost.RISK,
         "A joined director does not answer.",
         "Orders do not reach it, and it may be unable to take over.",
         "See `lvskeeper status --cluster`, and check the daemon and the link of that director.",
         stops_ready=False,
     )
-    PEER_UNFIT = _Facts(
+    PEER_UNFIT = _kind(
         Cost.RISK,
         "A joined director is in FAULT or impaired, or lacks an instance.",
         "Clients that depend on that director, as after a fail-over, may not be served.",
         "Repair the cause on that director; `lvskeeper status` there has the details.",
         stops_ready=False,
     )
-    FILE_MISTAKE = _Facts(
+    FILE_MISTAKE = _kind(
         Cost.RISK,
         "The configuration has a mistake that harms clients.",
         "Clients may get no answer while the addresses stay here.",
         "Run `lvskeeper check`, follow its hint, and reload.",
         stops_ready=False,
     )
-    NODES_DIFFER = _Facts(
+    NODES_DIFFER = _kind(
         Cost.RISK,
         "Joined directors differ in their files, orders or results of checks.",
         "A fail-over changes how clients are served.",
@@ -504,14 +568,14 @@ class ProblemKind(_Facts, Enum):
         alert="NodesDiffer",
         stops_ready=False,
     )
-    RELOAD_FAILED = _Facts(
+    RELOAD_FAILED = _kind(
         Cost.RISK,
         "The last reload was refused, has failed, or was applied only in part.",
         "The daemon keeps serving, but not as the file says. A restart may fail.",
         "Run `lvskeeper check`, correct the file, and reload.",
         alert="ReloadFailed",
     )
-    WEB_FAILS = _Facts(
+    WEB_FAILS = _kind(
         Cost.NONE,
         "The daemon cannot serve `web_listen`.",
         "Clients are served; the page and the metrics are not.",
@@ -519,7 +583,7 @@ class ProblemKind(_Facts, Enum):
         is_defect=True,
         stops_ready=False,
     )
-    SNMP_FAILS = _Facts(
+    SNMP_FAILS = _kind(
         Cost.NONE,
         "The daemon cannot work with the SNMP master agent.",
         "Clients are served; SNMP is not.",
@@ -527,11 +591,6 @@ class ProblemKind(_Facts, Enum):
         is_defect=True,
         stops_ready=False,
     )
-
-    @property
-    def label(self) -> str:
-        """Its name for programs."""
-        return self.name.lower()
 
     @property
     def is_explained(self) -> bool:

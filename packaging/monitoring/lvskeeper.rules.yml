@@ -29,7 +29,7 @@
         },
         {
           "alert": "LvskeeperProblem",
-          "expr": "lvskeeper_problems{kind=~\"process_dies|address_claimed|adverts_rejected|adverts_blocked|peer_firewall|addresses_differ|vip_not_served|vip_port_gone|own_adverts_arrive|no_master|no_primary|two_primaries|master_unknown|check_cannot_run|fast_failover_off|fifo_fails|tracker_fails|takeover_held|notify_failed|resource_crashes|resource_gave_way|lips_refused|service_in_doubt|proxy_mismatch|certificate_expires|syn_flood|checks_late|conntrack_small|table_full|feature_fails|file_unusable|peer_silent|peer_unfit|file_mistake\"} unless (lvskeeper_problems{kind=\"peer_silent\"} and on (job, cluster) (max_over_time(lvskeeper_vrrp_handover_age_seconds[10m]) unless on (job, instance) lvskeeper_info))",
+          "expr": "lvskeeper_problems{kind=~\"process_dies|address_claimed|adverts_rejected|adverts_blocked|peer_firewall|addresses_differ|vip_not_served|vip_port_gone|own_adverts_arrive|no_master|no_primary|two_primaries|master_unknown|check_cannot_run|fast_failover_off|fifo_fails|tracker_fails|takeover_held|notify_failed|resource_crashes|resource_gave_way|lips_refused|service_in_doubt|proxy_mismatch|certificate_expires|syn_flood|checks_late|conntrack_small|table_full|drift_returns|feature_fails|file_unusable|peer_silent|peer_unfit|file_mistake\"} unless (lvskeeper_problems{kind=\"peer_silent\"} and on (job, cluster) (max_over_time(lvskeeper_vrrp_handover_age_seconds[10m]) unless on (job, instance) lvskeeper_info))",
           "for": "2m",
           "labels": {
             "severity": "warning"

@@ -18,7 +18,6 @@ from lvskeeper.core.vrrp.links.comparison import MIN_RETURN_DELAY
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.proc import parse_backends
 from lvskeeper.lab.netns import inside
-from lvskeeper.observe.status.problem_list import list_problems
 
 WATCHED = 2 * PAUSE
 """Seconds after the allowed outage for which a fault still holds."""
@@ -160,7 +159,7 @@ class Trials:
                 with contextlib.suppress(OperatorError):  # `status` says that it does not answer
                     snapshot = director.snapshot()
                     found.update(_untruths(director, snapshot))
-                    shown = str(list_problems(snapshot))
+                    shown = str(snapshot.problems)
                     unseen -= {(director, words) for _, words in unseen if words in shown}
             assert not found & before, found & before
             before = found
@@ -185,7 +184,7 @@ class Trials:
             yield "there is not one master"
         for director in self._site.directors:
             snapshot = director.snapshot()
-            yield from ((director.name, trouble) for trouble in list_problems(snapshot))
+            yield from ((director.name, trouble) for trouble in snapshot.problems)
             yield from _untruths(director, snapshot)
             sync = snapshot.director and snapshot.director.state_sync
             if not (sync and sync.keeps):

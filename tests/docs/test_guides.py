@@ -120,7 +120,7 @@ def test_the_events_and_keywords_that_they_name_exist() -> None:
     named = set(re.findall(r"`([a-z]+_[a-z_]+)[` ]", ALL))
     assert {"vip_lost", "vrrp_no_swap", "repeats_suppressed"} <= named
     counters = {*toa.DirectorPrograms.COUNTERS, *fast_path.FastPathPrograms.COUNTERS}
-    others = named - events - NO_KEYWORDS - counters - {kind.label for kind in ProblemKind}
+    others = named - events - NO_KEYWORDS - counters - {kind.value for kind in ProblemKind}
     assert [name for name in others if not re.search(rf"\b{name}\b", keywords)] == []
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 from support.daemon.commands import command
+from support.observe.incidents import changed
 from support.waiting import wait_until
 
 from lvskeeper import __version__
@@ -18,7 +19,8 @@ from lvskeeper.daemon.compile.service import Service, UnitState
 from lvskeeper.doctor.daemon import restarts, running
 from lvskeeper.doctor.findings import Grade
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 
 ROUTER = """vrrp_instance web {
     interface front
@@ -70,8 +72,9 @@ def test_a_process_that_keeps_dying_and_what_the_daemon_lacks(laboratory, tmp_pa
             wait_until(lambda n=deaths: len(daemon.events("role_revived")) == n)
         snapshot = client.snapshot()
     assert problems(snapshot) == ["the router role has died 3 times in the last 5 minutes"]
-    lacking = replace(snapshot.router, refusals=(ProblemView("it does not work", keyword="toa"),))
-    calm = replace(snapshot, router=lacking, daemon=replace(snapshot.daemon, roles=()))
+    fails = Problem.headed(ProblemKind.FEATURE_FAILS, "it does not work", heading="toa")
+    lacking = replace(snapshot.router, refusals=(fails,))
+    calm = changed(snapshot, router=lacking, daemon=replace(snapshot.daemon, roles=()))
     assert problems(calm) == ["toa: it does not work"]
 
 

@@ -12,10 +12,11 @@ from lvskeeper.doctor.daemon import finding_of
 from lvskeeper.doctor.findings import Grade, Needs, Place, merged, note, problem, render
 from lvskeeper.kernel.network.addresses import read_network
 from lvskeeper.kernel.system.sysctls import Requirement, ensure
+from lvskeeper.observe.events.catalogue import SysctlWrong
 from lvskeeper.observe.events.sysctls import sysctl_event
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.status.problem_list import ProblemEntry
-from lvskeeper.observe.status.problems import view_problem
+from lvskeeper.observe.problems.refusals import of_refusal
 from lvskeeper.units import parse_address
 
 
@@ -38,14 +39,14 @@ def test_commands_work_for_a_vlan_and_for_several_numbers():
             Requirement("net/ipv4/ping_group_range", "5 6", ""),
         ]
         for wrong in ensure(wanted, set_allowed=False):
-            here.run(["sh", "-c", view_problem(sysctl_event(wrong)).hint])
+            here.run(["sh", "-c", of_refusal(sysctl_event(wrong)).command])
         assert all(found.ok for found in ensure(wanted, set_allowed=False))
 
 
 @pytest.mark.parametrize("step", ["sysctl -w net.ipv4.ip_forward=1", "on lb2: ip link set eth0 up"])
 def test_a_step_of_the_daemon_is_printed_as_in_status(step):
-    entry = ProblemEntry(ProblemKind.KERNEL_REFUSES, "", "it is wrong", remedy=step)
-    assert f"-> {step}\n" in render([finding_of(entry, ())])
+    entry = Problem.of(ProblemKind.KERNEL_REFUSES, "", "it is wrong", remedy=step)
+    assert f"-> {step}\n" in render([finding_of(entry)])
 
 
 def test_doctor_has_the_groups_of_the_daemon(tmp_path):
@@ -56,8 +57,10 @@ def test_doctor_has_the_groups_of_the_daemon(tmp_path):
     found = {it.text.split()[0]: it for it in kernel.sysctls(needs, tmp_path)}
     assert found["net.ipv4.vs.expire_quiescent_template"].verdict is Grade.PROBLEM
     own = found["net.ipv4.vs.expire_quiescent_template"]
-    entry = ProblemEntry(ProblemKind.KERNEL_REFUSES, "", "in other words", remedy=own.command)
-    assert merged([own], [finding_of(entry, ())]) == [own]
+    entry = of_refusal(
+        SysctlWrong("net.ipv4.vs.expire_quiescent_template", "0", "1", "other words")
+    )
+    assert merged([own], [finding_of(entry)]) == [own]
     assert "the daemon will set it to 2" in found["net.ipv4.vs.drop_entry"].text
 
 

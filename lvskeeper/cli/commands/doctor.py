@@ -44,7 +44,6 @@ lazy from lvskeeper.doctor.findings import (
 lazy from lvskeeper.doctor.needs import examine, needs_of
 lazy from lvskeeper.doctor.versions import versions
 lazy from lvskeeper.kernel.system.namespace import enter_namespace, inside_ipvs_namespace
-lazy from lvskeeper.observe.status.problem_list import of_mistake
 
 ADVERT_TIMEOUT: Final = 3.0
 """Seconds to wait for adverts: most masters send one every second."""
@@ -204,8 +203,8 @@ def _of_file(loaded: Loaded) -> Iterator[Finding]:
         yield (problem if text in loaded.errors else warning)(
             "files", text, f"({loaded.hints[text]})"
         )
-    for found in map(of_mistake, loaded.mistakes):
-        yield warning("files", found.text, f"({found.step})").about(found.kind, found.subject)
+    for found in loaded.mistakes:
+        yield warning("files", found.text, f"({found.remedy})").about(found.kind, found.subject)
     codes = Code.WEAK_FILE, Code.KERNEL_REFUSES, Code.CERTIFICATE, Code.SCRIPT, Code.VIP_ABSENT
     shown = {*of_machine, *_with_code(diagnostics, *codes)}
     yield from (note("files", text) for text in loaded.other_warnings if text not in shown)

@@ -7,7 +7,7 @@ import time
 from typing import Final
 lazy from collections.abc import Iterable
 
-lazy from msgspec.structs import replace
+lazy from msgspec.structs import asdict, replace
 
 from lvskeeper.cli.client import Client, add_run_dir
 from lvskeeper.cli.explain import read_examples
@@ -17,7 +17,6 @@ lazy from lvskeeper.config.diagnostics.codes import Code, find_code, suggest_cod
 lazy from lvskeeper.config.reference.codes import explain
 lazy from lvskeeper.observe.status.explain import Explanation, explain_server, explain_virtual
 lazy from lvskeeper.observe.status.explain_vrrp import explain_instance
-lazy from lvskeeper.observe.status.problem_list import list_problems
 lazy from lvskeeper.observe.status.problem_text import problem_lines, verdict
 lazy from lvskeeper.observe.status.text_bfd import explain_session
 lazy from lvskeeper.observe.status.virtual_names import names_of
@@ -71,14 +70,9 @@ def run(args: argparse.Namespace) -> int:
 
 def explain_problems(snapshot: Snapshot, output: str) -> int:
     """Print all problems of *snapshot*."""
-    problems = list_problems(snapshot)
+    problems = snapshot.problems
     if output == "json":
-        names = ("subject", "text", "cause", "lasted", "effect", "step")
-        listed = [
-            {"kind": problem.kind.label, "cost": problem.cost.value}
-            | {name: getattr(problem, name) for name in names}
-            for problem in problems
-        ]
+        listed = [asdict(problem) | {"step": problem.remedy} for problem in problems]
         print_json({"host": snapshot.daemon.host, "problems": listed})
     else:
         print(f"{snapshot.daemon.host}: {verdict(snapshot, problems)}")
@@ -103,7 +97,7 @@ def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
         print("\n".join(map(str, found)), end="")
         return ExitStatus.OK
     if problem := snapshot.problem_of(_ROLES.get(kind, "director")):
-        raise OperatorError(problem.message, status=ExitStatus.TIMED_OUT, hint=problem.hint)
+        raise OperatorError(problem.text, status=ExitStatus.TIMED_OUT, hint=problem.remedy)
     raise OperatorError(
         f"there is no {KINDS.get(kind, 'server, instance or session')} '{name}'",
         status=ExitStatus.NOT_FOUND,
@@ -113,10 +107,8 @@ def _explain_state(client: Client, kind: str, name: str, output: str) -> int:
 
 def explanations(snapshot: Snapshot, kind: str, name: str, now: float) -> Iterable[Explanation]:
     """Yield the explanation of each thing of *kind*, a key of :data:`KINDS`, and *name*."""
-    problems = None
     for subject, explanation in _explain_things(snapshot, kind, name, now):
-        problems = list_problems(snapshot) if problems is None else problems
-        own = [problem for problem in problems if subject in {problem.subject, *problem.affects}]
+        own = [found for found in snapshot.problems if subject in {found.subject, *found.affects}]
         lines = problem_lines(own, max(0.0, now - snapshot.daemon.taken), is_explained=True)
         yield replace(explanation, problems=tuple(lines))
 

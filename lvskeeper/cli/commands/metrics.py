@@ -65,7 +65,7 @@ def run(args: argparse.Namespace) -> int:
         print_json(_samples(text.decode()))
     else:
         sys.stdout.write(text.decode())
-    return ExitStatus.TIMED_OUT if snapshot.problems else ExitStatus.OK
+    return ExitStatus.TIMED_OUT if snapshot.silent else ExitStatus.OK
 
 
 def _traffic(run_dir: Path) -> IpvsTraffic | None:

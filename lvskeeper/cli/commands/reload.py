@@ -15,7 +15,6 @@ from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView
 from lvskeeper.units import format_count, format_duration
 lazy from lvskeeper.observe.problem_kinds import Cost, ProblemKind
-lazy from lvskeeper.observe.status.problem_list import list_problems
 lazy from lvskeeper.observe.status.problem_text import problem_lines
 
 RELOAD_TIMEOUT: Final = 320.0
@@ -111,7 +110,7 @@ def _print_outages(client: Client) -> None:
     with contextlib.suppress(OperatorError):
         stopping = [
             problem
-            for problem in list_problems(client.snapshot())
+            for problem in client.snapshot().problems
             if (problem.kind.is_defect and problem.kind.cost is Cost.OUTAGE)
             or problem.kind is ProblemKind.WEB_FAILS
         ]

@@ -7,7 +7,7 @@ import os
 import socket
 import sys
 from pathlib import Path
-from typing import Final, TextIO, cast
+from typing import Final
 lazy from collections.abc import Callable
 
 from msgspec.structs import replace
@@ -169,7 +169,6 @@ def _serve(args: argparse.Namespace, writer: int, log_error: OperatorError | Non
             RoleName.ROUTER: router,
         },
         log.emit,
-        cast("TextIO", log),
     )  # fmt: skip
     try:
         return asyncio.run(supervisor.run())

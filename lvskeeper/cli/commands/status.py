@@ -93,7 +93,7 @@ def _duration(text: str) -> float:
 
 
 def _kind(text: str) -> str:
-    if text not in (labels := [HANDED_OVER, *(kind.label for kind in ProblemKind)]):
+    if text not in (labels := [HANDED_OVER, *(kind.value for kind in ProblemKind)]):
         raise argparse.ArgumentTypeError(f"'{text}' is none of {', '.join(labels)}")
     return text
 
@@ -138,7 +138,7 @@ def _answer(snapshot: Snapshot, instance: str | None, virtual: str | None) -> in
         if name is None:
             continue
         if view is None and (problem := snapshot.problem_of(role)):
-            raise OperatorError(problem.message, status=ExitStatus.TIMED_OUT, hint=problem.hint)
+            raise OperatorError(problem.text, status=ExitStatus.TIMED_OUT, hint=problem.remedy)
         answer = fetch(snapshot, name)
         if answer is None:
             thing = "virtual server" if role == "director" else "VRRP instance or sync group"
@@ -163,11 +163,9 @@ def _show(client: Client, args: argparse.Namespace) -> int:
     snapshot = client.snapshot()
     sys.stdout.write(_text(client, snapshot, args))
     sys.stdout.flush()
-    if snapshot.problems:
-        for problem in snapshot.problems:
-            print(f"lvskeeper status: {problem.message}", file=sys.stderr)
-        return ExitStatus.TIMED_OUT
-    return ExitStatus.OK
+    for problem in snapshot.silent:
+        print(f"lvskeeper status: {problem.text}", file=sys.stderr)
+    return ExitStatus.TIMED_OUT if snapshot.silent else ExitStatus.OK
 
 
 def _show_cluster(client: Client, args: argparse.Namespace) -> int:

@@ -32,11 +32,6 @@ class BlockingRule(Struct, frozen=True):
         return self.chain, self.rule, self.effect, self.command
 
     @property
-    def problem(self) -> str:
-        """Its line among the mismatches of ``status``."""
-        return f"{self}: {self.advice}"
-
-    @property
     def advice(self) -> str:
         """What to do: a command, or a sentence without a final full stop."""
         if not self.command.startswith("("):

@@ -164,14 +164,14 @@ class SilenceDetector[K: Hashable]:
         """Drop what is known of a real server, because it has left the table meanwhile."""
         self._suspects.pop(key, None)
 
-    def candidates(self, now: float) -> Iterator[K]:
+    def candidates(self, now: float) -> Iterator[tuple[K, UnansweredTraffic]]:
         """Yield the real servers for which :meth:`on_clients` must decide."""
         for key, unanswered in self._suspects.items():
             if unanswered.needs_clients and not unanswered.several and unanswered.symptom(now):
-                yield key
+                yield key, unanswered
 
     def on_clients(self, key: K, *, several: bool) -> None:
-        """Handle the number of clients that send packets to a real server."""
+        """Handle whether *several* clients send packets to a real server in vain."""
         if not several:
             self._suspects.pop(key, None)
         elif (found := self._suspects.get(key)) is not None:

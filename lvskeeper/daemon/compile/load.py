@@ -21,8 +21,7 @@ from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.specs.web import WebSpec
 from lvskeeper.errors import ExitStatus
-from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problems.daemon import of_mistake
 from lvskeeper.units import parse_address
 lazy from lvskeeper.config.builder.compat import HINT
 lazy from lvskeeper.config.diagnostics.codes import Code
@@ -110,13 +109,9 @@ def load_file(
         report="".join(f"{part}\n" for part in report),
         codes=tuple(found.code.number for found in (*loaded.errors, *loaded.warnings)),
         hints={str(found): found.hint for found in (*loaded.errors, *loaded.warnings)},
+        note=HINT if loaded.relaxable else "",
         mistakes=tuple(
-            ProblemView.of(
-                ProblemKind.FILE_MISTAKE,
-                f"{found.span}: {found.message}",
-                found.hint,
-                found.code.number,
-            )
+            of_mistake(found.code.number, f"{found.span}: {found.message}", found.hint)
             for found in loaded.warnings
             if found.harms
         ),
@@ -137,7 +132,7 @@ def load_file(
                 warnings=(*added, *findings.warnings),
                 codes=(code,) * len(reasons) + findings.codes,
                 mistakes=(
-                    *(ProblemView.of(ProblemKind.FILE_MISTAKE, why, part=code) for why in reasons),
+                    *(of_mistake(code, why) for why in reasons),
                     *findings.mistakes,
                 ),
             )

@@ -19,6 +19,7 @@ from lvskeeper.daemon.ipc.requests import (
     Deny,
     GetFiles,
     GetHandover,
+    GetProblems,
     GetSnapshot,
     ListOverrides,
     OrderHandover,
@@ -32,7 +33,7 @@ from lvskeeper.daemon.ipc.requests import (
 )
 from lvskeeper.daemon.runtime.name_lookup import start_lookup
 from lvskeeper.observe.views.nodes import ClusterView
-from lvskeeper.observe.views.snapshot import API_VERSION, CODES, Failure, Problem
+from lvskeeper.observe.views.snapshot import API_VERSION, CODES, ErrorView, Failure
 
 MAX_BODY: Final = 512 * 1024
 """Bytes. Longest body of a request: `deny` may have 10,000 IPv6 networks."""
@@ -65,6 +66,7 @@ class Route(Struct, frozen=True):
 
 ROUTES: Final = (
     Route("GET", "/snapshot", GetSnapshot),
+    Route("GET", "/problems", GetProblems),
     Route("GET", "/events", ReadEvents, EVENTS_TIMEOUT),
     Route("POST", "/recordings", WriteRecording),
     Route("GET", "/overrides", ListOverrides),
@@ -132,15 +134,15 @@ async def _in_json(
     except RequestError as error:
         return _failure(error.problem)
     except web.HTTPNotFound:
-        return _failure(Problem("not_found", f"there is no {request.path}"))
+        return _failure(ErrorView("not_found", f"there is no {request.path}"))
     except web.HTTPException as error:
         problem = Failure(
-            Problem("bad_request", f"{request.method} {request.path}: {error.reason}")
+            ErrorView("bad_request", f"{request.method} {request.path}: {error.reason}")
         )
         return _answer(error.status, msgspec.json.encode(problem))
 
 
-def _failure(problem: Problem) -> web.Response:
+def _failure(problem: ErrorView) -> web.Response:
     return _answer(CODES.get(problem.code, 500), msgspec.json.encode(Failure(problem)))
 
 

@@ -20,7 +20,6 @@ from lvskeeper.daemon.control.node_changes import (
 from lvskeeper.daemon.control.node_client import NodeClient
 from lvskeeper.daemon.control.node_credentials import NodeCredentials, expiry_problem
 from lvskeeper.daemon.control.node_listener import open_listener, serve_nodes
-from lvskeeper.daemon.control.refresh import Refresh
 from lvskeeper.daemon.ipc.requests import (
     GetNode,
     MastersChanged,
@@ -32,8 +31,11 @@ from lvskeeper.daemon.ipc.requests import (
     RequestError,
     Response,
 )
+from lvskeeper.daemon.runtime.refresh import Refresh
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.errors import OperatorError
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.director import OverridesView
 from lvskeeper.observe.views.nodes import (
     ClusterSummary,
@@ -57,8 +59,8 @@ RETRY_INTERVAL: Final = 1.0
 the listener: at a boot, the address of this node may come late."""
 
 type Query = Callable[[Question, float, str], Awaitable[Response]]
-type Complain = Callable[[str, str], Awaitable[None]]
-"""Reports a problem and a hint."""
+type Report = Callable[[Problem | None], Awaitable[None]]
+"""Takes the problem of this node, if it has one, after each comparison."""
 type Send = Callable[[NodesChanged | MastersChanged | OrdersCompared], Awaitable[None]]
 
 
@@ -66,13 +68,12 @@ type Send = Callable[[NodesChanged | MastersChanged | OrdersCompared], Awaitable
 class Cluster:
     """This node among the others of *spec*."""
 
-    def __init__(self, spec: ClusterSpec, query: Query, complain: Complain, send: Send) -> None:
-        """*query*, *complain* and *send* talk to the supervisor."""
+    def __init__(self, spec: ClusterSpec, query: Query, report: Report, send: Send) -> None:
+        """*query*, *report* and *send* talk to the supervisor."""
         self._spec = spec
         self._query = query
-        self._complain = complain
+        self._report_problem = report
         self._send = send
-        self._known = ""
         self._agreement = Agreement()
         self._masters: dict[str, tuple[str, ...]] = {}
         """The instances that were reported to have several masters."""
@@ -112,25 +113,27 @@ class Cluster:
 
     async def _serve_and_compare(self) -> float:
         """Follow the files, listen and compare; return the seconds until the next time."""
+        problem, interval = self._read_credentials(), COMPARE_INTERVAL
+        if self._credentials.is_read:  # else try no sooner, because it is costly to read the files
+            try:
+                interval = RETRY_INTERVAL
+                self._listen()
+                interval = COMPARE_INTERVAL
+                await self._compare()
+            except OperatorError as error:
+                problem = _problem_of(error)
+        await self._report_problem(problem)
+        return interval
+
+    def _read_credentials(self) -> Problem | None:
         try:
-            problem = expiry_problem(self._credentials.refresh(), self._spec.certificate)
-            hint = "Renew it; a restart is not needed."
+            text = expiry_problem(self._credentials.refresh(), self._spec.certificate)
         except OperatorError as error:
-            problem, hint = error.message, error.hint
-        if not self._credentials.is_read:
-            await self._note(problem, hint)
-            return COMPARE_INTERVAL  # not sooner, because it is costly to read the files
-        try:
-            self._listen()
-        except OperatorError as error:
-            await self._note(error.message, error.hint)
-            return RETRY_INTERVAL
-        await self._note(problem, hint)
-        try:
-            await self._compare()
-        except OperatorError as error:
-            await self._note(error.message, error.hint)
-        return COMPARE_INTERVAL
+            return _problem_of(error)
+        if not text:
+            return None
+        remedy = "Renew it; a restart is not needed."
+        return Problem.of(ProblemKind.CERTIFICATE_EXPIRES, "cluster", text, remedy=remedy)
 
     def _listen(self) -> None:
         if self._serving is None or self._serving.done():
@@ -147,12 +150,6 @@ class Cluster:
             answers = await asyncio.gather(*map(self._client.query, silent))
             if any(answer.view is not None for answer in answers):
                 self._soon.set()
-
-    async def _note(self, problem: str, hint: str) -> None:
-        """Report *problem* once, until another one or none is found."""
-        if problem != self._known and problem:
-            await self._complain(problem, hint)
-        self._known = problem
 
     async def report(self) -> bytes:
         """Return the state of this node as JSON; raise :class:`RequestError`."""
@@ -271,3 +268,7 @@ class Cluster:
             return NodeAnswer(*node, msgspec.json.decode(await self._own(), type=NodeView))
         except RequestError as error:
             return NodeAnswer(*node, None, error.problem.message)
+
+
+def _problem_of(error: OperatorError) -> Problem:
+    return Problem.of(ProblemKind.FEATURE_FAILS, "cluster", error.message, remedy=error.hint)

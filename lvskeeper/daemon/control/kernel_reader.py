@@ -1,32 +1,21 @@
-"""Adds the kernel's data to a snapshot. It reads the kernel itself, so the roles do no work."""
+"""Adds the counters of IPVS to a snapshot. It reads the kernel itself, so the roles do no work."""
 
 import asyncio
-from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 from typing import final
 
 import msgspec
+from msgspec.structs import replace
 
 from lvskeeper.core.ipvs.kernel_info import DestinationStats
 from lvskeeper.daemon.runtime.fast_traffic_file import read_tallies, with_tally
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.kernel.ipvs.reader import ReadingSocket
-from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
-from lvskeeper.kernel.network.late_traffic import withdrawn_addresses
-from lvskeeper.kernel.system.namespace import ipvs_is_separate, outside_ipvs
-from lvskeeper.observe.status.kernel_state import (
-    LOCAL_ROUTE,
-    KernelState,
-    Traffic,
-    addresses_of,
-    with_kernel,
-)
-from lvskeeper.observe.views.director import TrafficView
-from lvskeeper.observe.views.nodes import ClusterSummary
+from lvskeeper.observe.status.kernel_state import Traffic, with_traffic
+from lvskeeper.observe.views.director import IpvsProcessView, TrafficView
 from lvskeeper.observe.views.snapshot import Snapshot
-from lvskeeper.units import Address, parse_address
 
 
 def reading_client() -> IpvsClient:
@@ -45,25 +34,19 @@ class KernelReader:
         self._make_client = make_client
         self._reading = asyncio.Lock()
 
-    async def complete(self, body: msgspec.Raw, cluster: ClusterSummary | None = None) -> Snapshot:
-        """Return the snapshot in *body* with the kernel's data and *cluster* added."""
+    async def complete(self, body: msgspec.Raw) -> Snapshot:
+        """Return the snapshot in *body* with the traffic of each real server."""
         async with self._reading:
-            return await asyncio.to_thread(self._complete, body, cluster)
+            return await asyncio.to_thread(self._complete, body)
 
-    def _complete(self, body: msgspec.Raw, cluster: ClusterSummary | None) -> Snapshot:
+    def _complete(self, body: msgspec.Raw) -> Snapshot:
         snapshot = msgspec.json.decode(body, type=Snapshot)
-        addresses = addresses_of(snapshot)
-        devices, dummies = _devices(addresses)
-        of_vrrp = devices
-        if ipvs_is_separate():
-            with outside_ipvs():
-                of_vrrp, dummies = _devices(addresses)
-        state = KernelState(devices, of_vrrp, self._traffic(snapshot), dummies)
-        return with_kernel(snapshot, state).with_cluster(cluster)
+        if (director := snapshot.director) is None:
+            return snapshot
+        return replace(snapshot, director=with_traffic(director, self._traffic(director)))
 
-    def _traffic(self, snapshot: Snapshot) -> Traffic | None:
-        virtual_servers = snapshot.director.virtual_servers if snapshot.director else ()
-        wanted = {name for virtual in virtual_servers for name in virtual.services}
+    def _traffic(self, director: IpvsProcessView) -> Traffic:
+        wanted = {name for virtual in director.virtual_servers for name in virtual.services}
         if not wanted:
             return {}
         client, tallies = self._make_client(), read_tallies(self._run_dir)
@@ -78,37 +61,9 @@ class KernelReader:
                 if str(key) in wanted
             }
         except OperatorError:
-            return None
+            return {}
         finally:
             client.close()
-
-
-def _devices(addresses: Iterable[str]) -> tuple[dict[str, str] | None, frozenset[str]]:
-    """Return the devices that have *addresses*, and the names of all dummy devices.
-
-    The devices are ``None`` if the kernel does not answer.
-    """
-    loopback = index_of("lo")
-    found: dict[str, str] = {}
-    try:
-        with RouteClient() as client:
-            links = client.links()
-            names = {link.index: link.name for link in links}
-            placed: defaultdict[Address, list[str]] = defaultdict(list)
-            for present in client.addresses():
-                placed[present.address].append(
-                    names.get(present.index, f"interface {present.index}")
-                )
-            withdrawn = withdrawn_addresses(client)
-            for text in addresses:
-                address = parse_address(text)
-                if devices := placed.get(address):
-                    found[text] = ", ".join(dict.fromkeys(devices))
-                elif client.way_out(address) == loopback and address not in withdrawn:
-                    found[text] = LOCAL_ROUTE
-    except OperatorError:
-        return None, frozenset()
-    return found, frozenset(link.name for link in links if link.kind == "dummy")
 
 
 def _view(stats: DestinationStats) -> TrafficView:

@@ -25,9 +25,11 @@ from lvskeeper.daemon.ipc.pending_requests import PendingRequests
 from lvskeeper.daemon.ipc.requests import (
     NOTHING,
     AccessRules,
+    ControlFacts,
     ControlProblem,
     Deny,
     FromControl,
+    GetProblems,
     GetSnapshot,
     Override,
     Question,
@@ -42,18 +44,17 @@ from lvskeeper.daemon.runtime.name_lookup import REPORT_DELAY, start_lookup
 from lvskeeper.errors import ExitStatus
 from lvskeeper.kernel.system.namespace import separate_ipvs
 from lvskeeper.kernel.system.safe_paths import held, located
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.access import DenyResult
 from lvskeeper.observe.views.snapshot import SOCKET_NAME, ReloadView, Snapshot
-lazy from lvskeeper.core.firewall.blocking_rule import BlockingRule
 lazy from lvskeeper.daemon.control.api import serve
 lazy from lvskeeper.daemon.control.cluster import Cluster
 lazy from lvskeeper.daemon.control.kernel_reader import KernelReader
-lazy from lvskeeper.daemon.control.peer_firewall import PeerFirewall
 lazy from lvskeeper.daemon.control.remote_web import RemoteWeb
 lazy from lvskeeper.daemon.control.sampler import sample_forever
 lazy from lvskeeper.daemon.control.status_page import serve_web
 lazy from lvskeeper.daemon.specs.cluster import ClusterSpec
-lazy from lvskeeper.daemon.specs.own_packets import OwnPackets
 lazy from lvskeeper.daemon.specs.web import WebSpec
 lazy from lvskeeper.observe.page.history import History
 lazy from lvskeeper.observe.views.nodes import ClusterView
@@ -70,6 +71,10 @@ REFUSAL_INTERVAL: Final = 60.0
 """Seconds between two events about refused clients, because scanners come all the time."""
 NICE: Final = 5
 """Nice value: importing aiohttp takes up to a second of a core, and the roles come first."""
+
+CONTROL_SOCKET, CLUSTER, WEB_LISTEN = "control_socket", "cluster", "web_listen"
+_WITH_PEERS: Final = GetSnapshot(), GetProblems()
+"""The questions whose answers need the latest reports of the other nodes."""
 
 
 @final
@@ -93,9 +98,6 @@ class ControlServer:
         self._path = run_dir / SOCKET_NAME
         self._requests = PendingRequests(channel, "the daemon")
         self._kernel: KernelReader | None = None
-        self._own_packets: tuple[OwnPackets, ...] = ()
-        self._firewall: PeerFirewall | None = None
-        self._peers_blocked: tuple[BlockingRule, ...] = ()
         self._listener = listener
         self._changing_access: asyncio.Task[None] | None = None
         self._cluster: Cluster | None = None
@@ -104,7 +106,8 @@ class ControlServer:
         self._sampling: asyncio.Task[None] | None = None
         self._web_spec: WebSpec | None = None
         self._remote_web: asyncio.Task[None] | None = None
-        self._web_problem = ""
+        self._problems: dict[str, Problem] = {}
+        """By the keyword that does not work."""
         self._pages: RemoteWeb | None = None
         self._web_refused, self._refusal_due = 0, -inf
         self._reporting: asyncio.Task[None] | None = None
@@ -126,7 +129,6 @@ class ControlServer:
                         self._listener = listen(self._path)
                         serving.append(asyncio.create_task(self._serve(self._listener)))
                     self._start_access_change(mode, group)
-                    self._own_packets = message.own_packets
                     await self._join_cluster(message.cluster)
                     await self._follow_web(message.web)
                 case Response():
@@ -158,6 +160,7 @@ class ControlServer:
                 await self._report(f"the lookup of the group {group} takes long")
             set_access(self._path, mode, await answer)
             self._access = wanted
+            await self._set_problem(CONTROL_SOCKET, None)
         except (OSError, LookupError) as error:
             with contextlib.suppress(OSError):
                 _close_access(self._path)
@@ -166,7 +169,9 @@ class ControlServer:
 
     async def _report(self, reason: str) -> None:
         hint = "Set mode and group with `control_socket` in global_defs."
-        await self._send_problem(f"control socket {self._path}: {reason}", hint)
+        text = f"control socket {self._path}: {reason}"
+        problem = Problem.of(ProblemKind.FEATURE_FAILS, CONTROL_SOCKET, text, remedy=hint)
+        await self._set_problem(CONTROL_SOCKET, problem)
 
     async def _join_cluster(self, spec: ClusterSpec | None) -> None:
         """Work as a node of the cluster *spec* from now on; with ``None``, leave the cluster."""
@@ -175,8 +180,12 @@ class ControlServer:
             await asyncio.wait({self._in_cluster})
         self._cluster = self._in_cluster = None
         if spec is not None:
-            self._cluster = Cluster(spec, self.query, self._send_problem, self._send)
+            self._cluster = Cluster(
+                spec, self.query, partial(self._set_problem, CLUSTER), self._send
+            )
             self._in_cluster = asyncio.create_task(self._cluster.run())
+        else:
+            await self._set_problem(CLUSTER, None)
 
     async def _follow_web(self, spec: WebSpec | None) -> None:
         """Serve the pages as *spec* says from now on."""
@@ -185,18 +194,17 @@ class ControlServer:
         if self._remote_web is not None:
             self._remote_web.cancel()
             await asyncio.wait({self._remote_web})
-        self._web_spec, self._remote_web, self._web_problem = spec, None, ""
-        self._pages = None
+        self._web_spec, self._remote_web, self._pages = spec, None, None
+        await self._set_problem(WEB_LISTEN, None)
         if spec is not None:
             self._pages = RemoteWeb(
                 spec, self.get_snapshot, self._samples(), self._on_web_problem, self._on_web_refusal
             )
             self._remote_web = asyncio.create_task(self._pages.run())
 
-    async def _on_web_problem(self, problem: str, hint: str) -> None:
-        self._web_problem = problem
-        if problem:
-            await self._send_problem(f"web_listen: {problem}", hint)
+    async def _on_web_problem(self, reason: str, hint: str) -> None:
+        problem = Problem.of(ProblemKind.WEB_FAILS, "", f"{WEB_LISTEN}: {reason}", remedy=hint)
+        await self._set_problem(WEB_LISTEN, problem if reason else None)
 
     def _on_web_refusal(self, client: str, reason: str) -> None:
         self._web_refused += 1
@@ -212,9 +220,9 @@ class ControlServer:
         with contextlib.suppress(TimeoutError):
             await asyncio.wait_for(listener.has_tried.wait(), PAGE_TIMEOUT)
         view = msgspec.json.decode(reply.body, type=ReloadView)
-        if listener.is_open or not (view.applied and self._web_problem):
+        if listener.is_open or not (view.applied and WEB_LISTEN in self._problems):
             return reply
-        view = view.with_refusals([f"web_listen: {self._web_problem}"])
+        view = view.with_refusals([self._problems[WEB_LISTEN].text])
         return msgspec.structs.replace(reply, body=msgspec.Raw(msgspec.json.encode(view)))
 
     def _samples(self) -> History:
@@ -224,8 +232,18 @@ class ControlServer:
             self._sampling = asyncio.create_task(sample_forever(self._history, self._run_dir))
         return self._history
 
-    async def _send_problem(self, problem: str, hint: str) -> None:
-        await self._send(ControlProblem(problem, hint))
+    async def _set_problem(self, keyword: str, problem: Problem | None) -> None:
+        """Set or end the problem of *keyword*, and bring the supervisor's facts up to date."""
+        before = self._problems.pop(keyword, None)
+        if problem is not None:
+            self._problems[keyword] = problem
+            if problem != before:
+                await self._send(ControlProblem(problem.text, problem.remedy))
+        await self._send_facts()
+
+    async def _send_facts(self) -> None:
+        cluster = self._cluster.summary() if self._cluster is not None else None
+        await self._send(ControlFacts(tuple(self._problems.values()), cluster))
 
     async def _send(self, message: FromControl) -> None:
         with contextlib.suppress(ConnectionError):
@@ -272,8 +290,9 @@ class ControlServer:
         return msgspec.json.decode(reply.body, type=Snapshot)
 
     async def _forward(self, question: Question, limit: float, by: str) -> Response:
-        if question == GetSnapshot():
-            await self._refresh()
+        if self._cluster is not None and question in _WITH_PEERS:
+            await self._cluster.refresh_roles()
+            await self._send_facts()
         try:
             return await self._requests.send(question, limit, by)
         except TimeoutError:
@@ -288,26 +307,9 @@ class ControlServer:
     async def _with_kernel(self, reply: Response) -> Snapshot:
         if self._kernel is None:
             self._kernel = KernelReader(self._run_dir)
-        cluster = self._cluster.summary() if self._cluster is not None else None
         with GC.paused():  # garbage collection would double the time for a big table
-            snapshot = await self._kernel.complete(reply.body, cluster)
-        return msgspec.structs.replace(
-            snapshot,
-            web_problem=self._web_problem,
-            web_refused=self._web_refused,
-            peers_blocked=self._peers_blocked,
-        )
-
-    async def _refresh(self) -> None:
-        """Update what this process adds to a snapshot; the roles' views must not age meanwhile."""
-        if self._cluster is not None:
-            await self._cluster.refresh_roles()
-        if not self._own_packets:
-            self._peers_blocked = ()
-            return
-        if self._firewall is None or self._firewall.packets != self._own_packets:
-            self._firewall = PeerFirewall(self._own_packets)
-        self._peers_blocked = await self._firewall.blocking()
+            snapshot = await self._kernel.complete(reply.body)
+        return msgspec.structs.replace(snapshot, web_refused=self._web_refused)
 
     async def _serve(self, listener: socket.socket) -> None:
         await _first_connection(listener)

@@ -128,7 +128,7 @@ class Pages:
             snapshot = await self._get_snapshot(GetSnapshot(virtual_server=""))
         except RequestError as error:
             return _answer(503, f"{error.problem.message}\n".encode())
-        why = [f"{problem.message}\n" for problem in snapshot.problems]
+        why = [f"{problem.text}\n" for problem in snapshot.silent]
         virtuals = snapshot.director.virtual_servers if snapshot.director else ()
         why += [f"{virtual.name}: {virtual.blocked}\n" for virtual in virtuals if virtual.blocked]
         if snapshot.daemon.applied_age is None:

@@ -90,8 +90,8 @@ from lvskeeper.kernel.system.sysctls import TIME_WAIT, read_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events.health import HealthApplied
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.dns import load_reader
 from lvskeeper.units import Address, format_duration
 lazy from lvskeeper.observe.events.event import Event
@@ -127,6 +127,7 @@ class Reconciler:
         self._flushing = asyncio.Lock()
         self._adopted = False
         """Whether :attr:`spec` is a real configuration: not before the first one, or in a stop."""
+        self._is_reload = False
         self._wanted_entries = 0
         self._own_servers: frozenset[Address] = frozenset()
         """The real servers that were this machine when :attr:`spec` was applied."""
@@ -243,6 +244,7 @@ class Reconciler:
 
         Raises :class:`OperatorError`; clients are then served as before.
         """
+        self._is_reload = reload
         table = await self.open_table() if self._needs_table(spec) else None
         with contextlib.ExitStack() as release:
             if reload:  # at startup, a missing feature must not reject the configuration
@@ -338,7 +340,7 @@ class Reconciler:
         time_slice = TimeSlice()
         async with self.health.hold():
             leaving, changed = await self.virtual_servers.adopt(
-                spec, table, self.ownership.state.past
+                spec, table, self.ownership.state.past, is_reload=self._adopted or self._is_reload
             )
             self.spec, self._adopted = spec, True
             self.overrides.follow(spec, asyncio.get_running_loop().time())
@@ -420,7 +422,7 @@ class Reconciler:
         if spec.timeouts != Timeouts():
             self.client.set_timeouts(spec.timeouts)
 
-    def problems(self) -> tuple[ProblemView, ...]:
+    def problems(self) -> tuple[Problem, ...]:
         """Return where the kernel differs from the configuration, apart from the IPVS table."""
         found = (
             *self._sysctls.problems(),
@@ -433,7 +435,7 @@ class Reconciler:
             *self._notifier.problems(),
             *address_gaps(self._warnings),
             *(
-                ProblemView.of(ProblemKind.FILE_UNUSABLE, event.message, event.hint)
+                Problem.headed(ProblemKind.FILE_UNUSABLE, event.message, event.hint)
                 for event in self._unread
             ),
         )

@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.director.base.component import Component
+from lvskeeper.daemon.director.examination import examine
 from lvskeeper.daemon.director.reconciler import Reconciler
 from lvskeeper.daemon.director.services.tracked_services import TrackedServices
 from lvskeeper.daemon.director.snapshot import (
@@ -50,6 +51,7 @@ from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import (
     CopyYoung,
     Deny,
+    Examine,
     GetHandover,
     GetNode,
     GetReadiness,
@@ -223,8 +225,14 @@ class DirectorRole:
             case GetSnapshot(virtual_server=str(name)):
                 chosen = reconciler.virtual_servers.named(name, reconciler.table)
                 view = await view_director(chosen, now, table=reconciler.table)
-            case _:
+            case Examine(with_view=with_view):
                 with GC.paused():  # the views make no cycles, and collections would double the time
+                    whole = await self._describe(now, is_brief=not with_view)
+                    view = await examine(
+                        request.question, whole, reconciler.virtual_servers, reconciler.table
+                    )
+            case _:
+                with GC.paused():
                     view = await self._describe(now)
         return view
 
@@ -249,7 +257,8 @@ class DirectorRole:
         doubts = "; ".join(sync.doubts) or "it has not caught up with its peer yet"
         return Readiness(served, f"state_sync would not keep the connections: {doubts}")
 
-    async def _describe(self, now: float) -> IpvsProcessView:
+    async def _describe(self, now: float, *, is_brief: bool = False) -> IpvsProcessView:
+        """Return the state; if it *is_brief*, only as far as problems depend on it."""
         reconciler = self._reconciler
         view = await view_director(
             reconciler.virtual_servers,
@@ -257,6 +266,7 @@ class DirectorRole:
             table=reconciler.table,
             tally=reconciler.health.tally,
             overrides=reconciler.overrides,
+            is_brief=is_brief,
         )
 
         async def add(component: Component) -> None:
@@ -264,7 +274,8 @@ class DirectorRole:
             view = await component.describe(view)
 
         for component in reconciler.components:
-            await reconciler.retrying.guarded(component.describe, partial(add, component))
+            if not (is_brief and component.DESCRIBES_ONLY_COUNTERS):
+                await reconciler.retrying.guarded(component.describe, partial(add, component))
         return replace(
             view, refusals=reconciler.problems(), checks_late=reconciler.health.lateness.seconds
         )

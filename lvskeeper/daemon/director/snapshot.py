@@ -20,12 +20,12 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServerStat
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import RealServerSpec
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.status.served import Served, ServedView
 from lvskeeper.observe.views.director import (
     CheckView,
     IpvsProcessView,
     ProbesView,
-    ProblemView,
     RedispatchView,
     ServerView,
     VirtualView,
@@ -45,13 +45,19 @@ async def view_director(
     table: IpvsTable | None = None,
     tally: ProbeTally | None = None,
     overrides: Overrides | None = None,
+    is_brief: bool = False,
 ) -> IpvsProcessView:
-    """Return the state of *virtual_servers* at the time *now*, without blocking the event loop."""
+    """Return the state of *virtual_servers* at the time *now*, without blocking the event loop.
+
+    If it *is_brief*, it lacks the checks of the servers that pass them all.
+    """
     time_slice = TimeSlice()
     views = []
     keeps_flows = read_number(EXPIRE_NODEST) == 0
     for virtual in list(virtual_servers):
-        views.append(view_virtual(virtual, now, table, overrides, keeps_flows=keeps_flows))
+        views.append(
+            view_virtual(virtual, now, table, overrides, keeps_flows=keeps_flows, is_brief=is_brief)
+        )
         await time_slice.yield_if_used()
     return IpvsProcessView(
         taken=now,
@@ -66,13 +72,13 @@ async def view_director(
 async def served_services(
     virtual_servers: Iterable[VirtualServerState],
     table: IpvsTable | None,
-    problems: tuple[ProblemView, ...],
+    problems: tuple[Problem, ...],
 ) -> ServedView:
     """Return whether each virtual server serves, without blocking the event loop."""
     time_slice = TimeSlice()
     found = []
     refused: list[str] = []
-    addresses = {problem.part: problem.text for problem in problems if problem.part}
+    addresses = {problem.subject: problem.text for problem in problems}
     for virtual in list(virtual_servers):
         found.append(_served(virtual, table, addresses))
         refused += table.refused(virtual.spec.keys) if table else ()
@@ -141,7 +147,7 @@ def _served(
     if available:
         why = ""
     elif lacks:
-        why = f"the kernel refuses: {lacks[0]}"
+        why = lacks[0]
     else:
         why = _why_down(virtual, table)
     return Served(
@@ -228,6 +234,7 @@ def view_virtual(
     overrides: Overrides | None = None,
     *,
     keeps_flows: bool = False,
+    is_brief: bool = False,
 ) -> VirtualView:
     """Return the state of one virtual server; *table* has what the kernel refuses.
 
@@ -269,6 +276,7 @@ def view_virtual(
                 filtered_on=replies.filtered_on(server.address) if replies and silent else "",
                 starting=10 * steps.get(share.key, STEPS),
                 suspect=share.key in suspects,
+                is_brief=is_brief,
             )
             for server, share in zip(spec.real_servers, serving.servers, strict=True)
         ),
@@ -297,6 +305,7 @@ def _view_server(
     filtered_on: str,
     starting: int,
     suspect: bool,
+    is_brief: bool,
 ) -> ServerView:
     state = virtual.pool.servers[share.key]
     refused_at = virtual.redispatch.refused.get(share.key)
@@ -309,7 +318,9 @@ def _view_server(
         effective=state.weight,
         forward=server.forward.name,
         for_seconds=max(0.0, now - state.since),
-        checks=_view_checks(state.checkers, now),
+        checks=()
+        if is_brief and all(map(_passes, state.checkers))
+        else _view_checks(state.checkers, now),
         override=overrides.view_server(virtual.spec, share.key, now) if overrides else None,
         upper=server.upper,
         refused=refused,
@@ -338,6 +349,10 @@ def _view_redispatch(
     if suspect and not share.live:
         reason += "; it has left the table, so that its persistent clients go elsewhere"
     return RedispatchView(known.moved[key], suspect, reason, lasts)
+
+
+def _passes(checker: Checker) -> bool:
+    return checker.up and (checker.last is None or checker.last.ok)
 
 
 def _view_checks(checkers: Iterable[Checker], now: float) -> tuple[CheckView, ...]:

@@ -15,7 +15,7 @@ from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.events.event_ring import ForwardedEvent
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 
 MAX_MESSAGE: Final = 256 * 1024 * 1024
 """Largest message in bytes; 100,000 real servers that all differ need about a tenth."""
@@ -199,12 +199,14 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     """One line each, with file and line number."""
     report: str
     """The errors and warnings as ``lvskeeper check`` prints them."""
+    note: str = ""
+    """Advice about all errors."""
     codes: tuple[str, ...] = ()
     """The code of each error, and then of each warning."""
     hints: dict[str, str] = {}
     """By the texts of the errors and warnings."""
-    mistakes: tuple[ProblemView, ...] = ()
-    """The warnings that stop clients or a fail-over, each with its code as the part."""
+    mistakes: tuple[Problem, ...] = ()
+    """The warnings that stop clients or a fail-over, each with its code as the subject."""
     other_warnings: tuple[str, ...] = ()
     """The first of the other warnings."""
     status: ExitStatus = ExitStatus.CONFIG

@@ -11,10 +11,11 @@ import msgspec
 
 from lvskeeper.core.access.denials import Denial
 from lvskeeper.daemon.specs.cluster import ClusterSpec
-from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.daemon.specs.web import WebSpec
-from lvskeeper.observe.views.nodes import DifferenceView, SharedOrder
-from lvskeeper.observe.views.snapshot import Problem
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.views.nodes import ClusterSummary, DifferenceView, SharedOrder
+from lvskeeper.observe.views.router import Holder
+from lvskeeper.observe.views.snapshot import ErrorView
 
 NOTHING: Final = msgspec.Raw(b"null")
 """An empty body, or an empty part of a configuration."""
@@ -34,6 +35,27 @@ class GetSnapshot(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=T
 
     The cost then does not depend on the size of the table, and nothing is read from the kernel.
     """
+
+
+@final
+class GetProblems(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """Return all that is wrong."""
+
+
+@final
+class Examine(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """IPVS process: return :class:`Examined`; *holders* are the instances of the router."""
+
+    holders: tuple[Holder, ...]
+    with_view: bool
+
+
+@final
+class Examined(msgspec.Struct, frozen=True):
+    """The problems of the IPVS process, and if that was asked for, the view that shows them."""
+
+    problems: tuple[Problem, ...]
+    view: msgspec.Raw = NOTHING
 
 
 @final
@@ -182,6 +204,7 @@ class GetFiles(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True
 
 type RoleQuestion = (
     GetSnapshot
+    | Examine
     | GetNode
     | GetServed
     | GetRecording
@@ -197,7 +220,9 @@ type RoleQuestion = (
     | CopyYoung
 )
 """Requests that a role handles."""
-type Question = RoleQuestion | ReadEvents | WriteRecording | Reload | Confirm | GetFiles
+type Question = (
+    RoleQuestion | GetProblems | ReadEvents | WriteRecording | Reload | Confirm | GetFiles
+)
 """Requests that the supervisor handles, with the help of its roles."""
 
 
@@ -217,7 +242,7 @@ class Response(msgspec.Struct, frozen=True, tag=True):
 
     number: int
     body: msgspec.Raw = NOTHING
-    problem: Problem | None = None
+    problem: ErrorView | None = None
 
 
 @final
@@ -229,13 +254,19 @@ class AccessRules(msgspec.Struct, frozen=True, tag=True):
     cluster: ClusterSpec | None = None
     """Also answer the other nodes of this cluster."""
     web: WebSpec | None = None
-    own_packets: tuple[OwnPackets, ...] = ()
-    """What the firewalls must let pass."""
+
+
+@final
+class ControlFacts(msgspec.Struct, frozen=True, tag=True):
+    """Control process to supervisor: what it knows for the list of problems."""
+
+    problems: tuple[Problem, ...] = ()
+    cluster: ClusterSummary | None = None
 
 
 @final
 class ControlProblem(msgspec.Struct, frozen=True, tag=True):
-    """Control process to supervisor: the socket could not be set up as configured."""
+    """Control process to supervisor: a listener could not be set up as configured."""
 
     message: str
     hint: str = ""
@@ -276,7 +307,13 @@ class OrdersCompared(msgspec.Struct, frozen=True, tag=True):
 
 type ToControl = AccessRules | Response
 type FromControl = (
-    Request | ControlProblem | WebRefusals | NodesChanged | MastersChanged | OrdersCompared
+    Request
+    | ControlFacts
+    | ControlProblem
+    | WebRefusals
+    | NodesChanged
+    | MastersChanged
+    | OrdersCompared
 )
 
 
@@ -285,4 +322,4 @@ class RequestError(Exception):
 
     def __init__(self, code: str, message: str, hint: str = "") -> None:
         super().__init__(message)
-        self.problem = Problem(code, message, hint)
+        self.problem = ErrorView(code, message, hint)

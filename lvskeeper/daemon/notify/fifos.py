@@ -11,8 +11,8 @@ from lvskeeper.daemon.notify.fifo_reader import FIRST_RESTART_DELAY, FifoReader
 from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.scripts.security import fifo_refusal
 from lvskeeper.daemon.specs.common import Fifo
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 
 @final
@@ -78,12 +78,12 @@ class Fifos:
         for pipe in self._pipes.values():
             pipe.writer.write(subject, line, passing=passing)
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield why lines do not reach a reader now."""
         texts = [*self._unusable.values()]
         for pipe in self._pipes.values():
             texts += pipe.writer.problem, pipe.reader.problem if pipe.reader else ""
-        return (ProblemView.of(ProblemKind.FIFO_FAILS, text) for text in texts if text)
+        return (Problem.headed(ProblemKind.FIFO_FAILS, text) for text in texts if text)
 
     def leave(self) -> None:
         """Close all pipes; their readers may read to the end."""

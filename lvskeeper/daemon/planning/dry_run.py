@@ -33,6 +33,7 @@ from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.base.state_file import StateFile
 from lvskeeper.daemon.director.base.sysctls import ManagedSysctls
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
+from lvskeeper.daemon.director.examination import examine
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.director.services.override_file import OverrideFile
@@ -53,6 +54,7 @@ from lvskeeper.daemon.ipc.channel import (
 from lvskeeper.daemon.ipc.event_forwarder import EventForwarder
 from lvskeeper.daemon.ipc.requests import (
     Deny,
+    Examine,
     GetRecording,
     GetServed,
     ListOverrides,
@@ -79,7 +81,7 @@ from lvskeeper.observe.events import dry_run as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.observe.views.director import OverridesView
-from lvskeeper.observe.views.snapshot import Problem
+from lvskeeper.observe.views.snapshot import ErrorView
 lazy from lvskeeper.core.health.pool import Serving
 
 BEAT_INTERVAL: Final = 1.0
@@ -295,7 +297,7 @@ class DryRun:
                 served = await served_services(self._virtual_servers, self._table, ())
                 body = msgspec.Raw(msgspec.json.encode(served))
             case Override() | Deny() | MergeDenials() | MergeOverrides():
-                problem = Problem(
+                problem = ErrorView(
                     "refused", "a dry run changes nothing", "Send the request to the real daemon."
                 )
                 return Response(request.number, body, problem)
@@ -303,7 +305,13 @@ class DryRun:
                 view = await view_director(
                     self._virtual_servers, now, table=self._table, tally=self._health.tally
                 )
-                body = await encode_view(view)
+                if isinstance(request.question, Examine):
+                    found = await examine(
+                        request.question, view, self._virtual_servers, self._table
+                    )
+                    body = msgspec.Raw(msgspec.json.encode(found))
+                else:
+                    body = await encode_view(view)
         return Response(request.number, body)
 
     async def _beat(self) -> None:

@@ -12,7 +12,6 @@ from lvskeeper.core.vrrp.tracking.priority import Status, Track, TrackKind
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.daemon.router.vrrp.instance import Counters
 from lvskeeper.observe.events.vrrp import VrrpReport
-from lvskeeper.observe.status.problems import view_problem
 from lvskeeper.observe.views.nodes import NodeInstance
 from lvskeeper.observe.views.router import (
     CountersView,
@@ -55,7 +54,7 @@ class RouterSnapshots:
                 GroupView(name, group.state.value, tuple(m.spec.name for m in group.members))
                 for name, group in groups.items()
             ),
-            refusals=tuple(map(view_problem, (*problems, *self._driver.problems(now)))),
+            refusals=(*problems, *self._driver.problems(now)),
         )
         for component in self._components:
             view = component.describe(view)

@@ -7,8 +7,8 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.errors import NotStoredError, OperatorError, for_operator
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 
 @final
@@ -17,10 +17,10 @@ class Retrying:
 
     def __init__(self, emit: Emit) -> None:
         self._emit = emit
-        self._problems = ReportedProblems[ProblemView]()
+        self._problems = ReportedProblems[Problem]()
 
     @property
-    def failures(self) -> Iterator[ProblemView]:
+    def failures(self) -> Iterator[Problem]:
         """All work that failed the last time."""
         return self._problems.current
 
@@ -47,6 +47,6 @@ class Retrying:
     def _report(self, what: Hashable, error: OperatorError) -> None:
         is_file = isinstance(error, NotStoredError)
         kind = ProblemKind.FILE_UNUSABLE if is_file else ProblemKind.KERNEL_REFUSES
-        failure = ProblemView.of(kind, error.message, error.hint)
+        failure = Problem.headed(kind, error.message, error.hint)
         if self._problems.update(what, {"failure": failure}):
             self._emit(events.UpkeepFailed(error.message, error.hint))

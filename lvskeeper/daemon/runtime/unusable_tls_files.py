@@ -6,8 +6,8 @@ from typing import Final, final
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.observe.events.health import TlsFilesUnusable
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 
 @final
@@ -23,8 +23,8 @@ class UnusableTlsFiles:
         for reason in self._reasons.update(None, {reason: reason for reason in reasons}):
             self._emit(TlsFilesUnusable(reason))
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield a problem for each reason."""
         for reason in self._reasons.current:
             text = f"a check keeps its old TLS files until the next reload: {reason}"
-            yield ProblemView.of(ProblemKind.FILE_UNUSABLE, text, TlsFilesUnusable.CURE)
+            yield Problem.headed(ProblemKind.FILE_UNUSABLE, text, TlsFilesUnusable.CURE)

@@ -21,6 +21,7 @@ from lvskeeper.daemon.control.process import BEAT_INTERVAL, control_main, listen
 from lvskeeper.daemon.ipc.channel import Channel, Heartbeat, Loaded
 from lvskeeper.daemon.ipc.requests import (
     AccessRules,
+    ControlFacts,
     ControlProblem,
     FromControl,
     MastersChanged,
@@ -57,6 +58,7 @@ class ControlProcess(SideProcess):
         run_dir: Path,
         emit: Emit,
         answer: Callable[[Request], Awaitable[Response]],
+        on_facts: Callable[[ControlFacts], None],
         web: str,
         *,
         dry_run: bool,
@@ -71,6 +73,7 @@ class ControlProcess(SideProcess):
         self._run_dir = run_dir
         self._dry_run = dry_run
         self._answer = answer
+        self._on_facts = on_facts
         self._rules: AccessRules | None = None
         self._listener: socket.socket | None = None
         """The control socket, until the first process has it."""
@@ -86,8 +89,7 @@ class ControlProcess(SideProcess):
         """Apply the access rules of *loaded*; open the control socket at the first call."""
         before, rules = self._rules, self._rules_of(loaded)
         self._rules = rules
-        has_default_rules = rules == AccessRules(own_packets=rules.own_packets)
-        if not has_default_rules or self._web is not None:
+        if rules != AccessRules() or self._web is not None:
             # Start the process now: only it can look up groups, talk to other nodes, and take
             # samples.
             self._needed.set()
@@ -100,14 +102,10 @@ class ControlProcess(SideProcess):
                 await self._channel.send(rules)
 
     def _rules_of(self, loaded: Loaded) -> AccessRules:
-        packets = loaded.own_packets
-        if loaded.namespaces.ipvs is None:
-            packets += loaded.sync_packets
-        rules = msgspec.structs.replace(loaded.control, own_packets=packets)
         if self._dry_run:
             # A dry run leaves its ports to the daemon that serves.
-            return msgspec.structs.replace(rules, cluster=None, web=None)
-        return rules
+            return msgspec.structs.replace(loaded.control, cluster=None, web=None)
+        return loaded.control
 
     @override
     async def close(self) -> None:
@@ -163,6 +161,8 @@ class ControlProcess(SideProcess):
                             self._missed_beats = 0
                         case Request():
                             self._tasks.create_task(self._reply(channel, message))
+                        case ControlFacts():
+                            self._on_facts(message)
                         case ControlProblem(message=reason, hint=hint):
                             self._emit(events.UpkeepFailed(reason, hint))
                         case WebRefusals(client, reason, total):

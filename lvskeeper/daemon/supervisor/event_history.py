@@ -4,7 +4,7 @@ import asyncio
 import os
 from pathlib import Path
 from typing import Final, final
-lazy from collections.abc import Callable
+lazy from collections.abc import Callable, Iterator
 
 import msgspec
 
@@ -15,6 +15,8 @@ from lvskeeper.daemon.supervisor.event_writer import EventWriter
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.event_ring import Entry, EventRing, EventsView
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 
 MAX_READ_TIMEOUT: Final = 30.0
 """Seconds. Longest time that a reader may wait for an event."""
@@ -30,15 +32,19 @@ class EventHistory:
         """*state_dir* keeps the events across a reboot."""
         self._store = EventWriter(state_dir) if state_dir else None
         self.ring: Final = EventRing()
-        self.on_entry: Callable[[Entry], None] = lambda _entry: None
-        """Called with each new entry."""
+        self.listeners: list[Callable[[Entry], None]] = []
+        """They are called with each new entry."""
         self._news = asyncio.Event()
         self._waiting = 0
 
-    @property
-    def problem(self) -> str:
-        """Why the last events could not be stored."""
-        return self._store.problem if self._store else ""
+    def problems(self) -> Iterator[Problem]:
+        """Yield a problem if the last events could not be stored."""
+        if self._store is not None and self._store.problem:
+            text = "the state directory keeps no events or orders"
+            remedy = "Let the daemon's user write there, and run `lvskeeper restart`."
+            yield Problem.of(
+                ProblemKind.FILE_UNUSABLE, "", text, self._store.problem, remedy=remedy
+            )
 
     def tee(self, role: str, emit: Emit) -> Emit:
         """Return a function that passes an event to *emit* and stores it as an event of *role*."""
@@ -54,7 +60,8 @@ class EventHistory:
         self.ring.lost += batch.lost
         for event in batch.events:
             entry = self.ring.note(role, event)
-            self.on_entry(entry)
+            for listener in self.listeners:
+                listener(entry)
             if self._store is not None and entry.level != "debug":
                 self._store.write(msgspec.json.encode(entry) + b"\n")
         self._news.set()

@@ -20,8 +20,8 @@ from lvskeeper.kernel.system.namespace import inside_ipvs_namespace, ipvs_namesp
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_duration
 lazy from lvskeeper.daemon.overload.process import overload_main
 
@@ -115,8 +115,8 @@ class OverloadProcess(SideProcess):
         self._reported_failure = ""
 
 
-def table_problems(processes: Iterable[OverloadProcess]) -> Iterator[ProblemView]:
+def table_problems(processes: Iterable[OverloadProcess]) -> Iterator[Problem]:
     """Yield one problem for each table that is full in any of the namespaces."""
     for table in sorted({table for process in processes for table in process.full_tables}):
         text = f"the kernel has little or no room for {table}"
-        yield ProblemView.of(ProblemKind.TABLE_FULL, text, part=table)
+        yield Problem.headed(ProblemKind.TABLE_FULL, text, subject=table)

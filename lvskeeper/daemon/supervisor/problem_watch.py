@@ -1,63 +1,146 @@
-"""Keeps the worst problem in systemd's status line.
+"""Keeps the one list of problems, and logs each that begins or ends.
 
-The supervisor does not ask the kernel or other directors, so this line lacks their problems, and
-never says that there is none.
+It makes the list soon after each event, at regular intervals, and for each client that asks.
 """
 
 import asyncio
 import contextlib
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final, final
 
 import msgspec
 
-from lvskeeper.daemon.ipc.requests import NOTHING, GetSnapshot, Request, Response
-from lvskeeper.daemon.supervisor.event_history import EventHistory
-from lvskeeper.daemon.supervisor.systemd import SystemdStatus
-from lvskeeper.observe.status.problem_list import list_problems
-from lvskeeper.observe.status.problem_text import briefly
-from lvskeeper.observe.views.snapshot import Snapshot
+from lvskeeper.daemon.ipc.channel import Loaded
+from lvskeeper.daemon.ipc.requests import (
+    NOTHING,
+    ControlFacts,
+    Examine,
+    Examined,
+    GetSnapshot,
+    RoleQuestion,
+)
+from lvskeeper.daemon.specs.role_name import RoleName
+from lvskeeper.daemon.supervisor.peer_firewall import PeerFirewall
+from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.events.event_ring import Entry
+from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problems.drift import ReturningDrift
+from lvskeeper.observe.problems.listing import with_list
+from lvskeeper.observe.problems.log import ProblemLog
+from lvskeeper.observe.status.kernel_state import router_with_devices
+from lvskeeper.observe.views.router import BfdView, Holder, RouterView
+from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
+lazy from lvskeeper.daemon.runtime.address_places import devices_of
 
-DELAY: Final = 2.0
-"""Seconds from an event to the next update, because events come in groups."""
+DELAY: Final = 1.0
+"""Seconds from an event to the next list: events come in groups, and a fail-over comes first."""
 INTERVAL: Final = 30.0
-"""Seconds between two updates while there is a problem, which may end without an event."""
-SHARE: Final = 0.01
-"""Largest share of time for the updates."""
-MAX_SERVERS: Final = 1000
-"""With more real servers it leaves out the IPVS process, whose view would cost much memory."""
+"""Most seconds between two lists, because a problem may begin or end without an event."""
+SHARE: Final = 0.05
+"""Largest share of time for the lists that events cause."""
+
+type Ask = Callable[[RoleName, RoleQuestion], Awaitable[msgspec.Raw | Problem]]
+"""Returns the answer of a role, ``null`` if it has nothing to do, or why it does not answer."""
 
 
 @final
 class ProblemWatch:
-    """Lists the problems after each event; *answer* handles requests as for the control socket."""
+    """Lists the problems of all processes; *describe* returns the state of the supervisor."""
 
-    def __init__(
-        self,
-        answer: Callable[[Request], Awaitable[Response]],
-        history: EventHistory,
-        systemd: SystemdStatus,
-    ) -> None:
-        self._answer, self._history, self._systemd = answer, history, systemd
+    def __init__(self, ask: Ask, describe: Callable[[], DaemonView], emit: Emit) -> None:
+        self._ask: Final = ask
+        self._describe: Final = describe
+        self._emit: Final = emit
+        self._news: Final = asyncio.Event()
+        self._log: Final = ProblemLog()
+        self._drift: Final = ReturningDrift()
+        self._firewall: Final = PeerFirewall(self._news.set)
+        self._mistakes: tuple[Problem, ...] = ()
+        self._control = ControlFacts()
+        self._holders: tuple[Holder, ...] = ()
+        """The instances of the router when it last answered."""
+        self.own_problems: Callable[[], Iterable[Problem]] = tuple
+        """Returns those of the supervisor and its side processes."""
+        self.on_list: Callable[[tuple[Problem, ...]], None] = lambda _problems: None
+
+    def follow(self, loaded: Loaded) -> None:
+        """Take note of the configuration that is in force now."""
+        self._mistakes = loaded.mistakes
+        of_sync = loaded.sync_packets if loaded.namespaces.ipvs is None else ()
+        self._firewall.follow(loaded.own_packets + of_sync)
+
+    def on_entry(self, entry: Entry) -> None:
+        """Take note of an event of any process."""
+        if entry.level != "debug":
+            self._drift.note(entry)
+            self._news.set()
+
+    def on_control_facts(self, facts: ControlFacts) -> None:
+        """Take note of what the control process knows."""
+        if facts != self._control:
+            self._control = facts
+            self._news.set()
 
     async def run(self) -> None:
-        """Work until cancelled."""
+        """Keep the log up to date until cancelled."""
+        pause = DELAY
         while True:
-            last, began = self._history.ring.last, time.monotonic()
+            await asyncio.sleep(pause)
+            self._news.clear()
+            began = time.monotonic()
             try:
-                await self._update()
-            except Exception as error:  # noqa: BLE001 - a status line must not end the daemon
-                self._systemd.problem = f"cannot list the problems: {error!r}"
+                await self.examine(for_client=False, with_view=False)
+            except Exception as error:  # noqa: BLE001 - a fault in a report must not move the VIPs
+                self._emit(UpkeepFailed(f"cannot list the problems: {error!r}", "Report this bug."))
+                pause = INTERVAL
+                continue
             pause = min(max(DELAY, (time.monotonic() - began) / SHARE), INTERVAL)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(INTERVAL if self._systemd.problem else None):
-                    await self._history.until_after(last)
-            await asyncio.sleep(pause)
+                await asyncio.wait_for(self._news.wait(), INTERVAL - pause)
 
-    async def _update(self) -> None:
-        is_large = self._systemd.real_servers > MAX_SERVERS
-        reply = await self._answer(Request(0, GetSnapshot(virtual_server="" if is_large else None)))
-        if reply.body != NOTHING:
-            snapshot = msgspec.json.decode(reply.body, type=Snapshot)
-            self._systemd.problem = briefly(list_problems(snapshot))
+    async def examine(self, *, for_client: bool, with_view: bool) -> tuple[Snapshot, msgspec.Raw]:
+        """Return the state with all problems, and apart from it the view of the IPVS process.
+
+        That view is made only *with_view*. It stays JSON, because it may be very large.
+        """
+        await self._firewall.refresh(is_awaited=for_client)
+        found: list[Problem] = []
+
+        async def ask[View](
+            role: RoleName, question: RoleQuestion, kind: type[View]
+        ) -> View | None:
+            answer = await self._ask(role, question)
+            if isinstance(answer, Problem):
+                found.append(answer)
+                return None
+            return None if answer == NOTHING else msgspec.json.decode(answer, type=kind)
+
+        router, bfd = await asyncio.gather(
+            ask(RoleName.ROUTER, GetSnapshot(), RouterView),
+            ask(RoleName.BFD, GetSnapshot(), BfdView),
+        )
+        if router is not None:
+            router = _with_devices(router)
+            self._holders = router.holders
+        elif all(problem.role != RoleName.ROUTER for problem in found):
+            self._holders = ()
+        ipvs = await ask(RoleName.DIRECTOR, Examine(self._holders, with_view), Examined)
+        ipvs = ipvs or Examined(())
+        now = time.monotonic()
+        found += (*ipvs.problems, *self._drift.problems(now), *self._mistakes)
+        found += (*self.own_problems(), *self._control.problems)
+        snapshot = Snapshot(self._describe(), None, router, tuple(found), bfd=bfd)
+        snapshot = with_list(snapshot.with_cluster(self._control.cluster), self._firewall.blocking)
+        for event in self._log.update(snapshot, now):
+            self._emit(event)
+        if self._log.is_behind:
+            self._news.set()
+        self.on_list(snapshot.problems)
+        return snapshot, ipvs.view
+
+
+def _with_devices(router: RouterView) -> RouterView:
+    devices, dummies = devices_of({found for held in router.holders for found in held.addresses})
+    return router if devices is None else router_with_devices(router, devices, dummies)

@@ -13,6 +13,7 @@ from lvskeeper.daemon.ipc.requests import GetServed, GetSnapshot, RequestError
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleSlot
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.served import (
     Served,
     ServedView,
@@ -85,10 +86,10 @@ class ReloadReporter:
             message = f"applied, but no longer served: {', '.join(lost[:SHOWN])}"
             message += f" and {len(lost) - SHOWN} more" if len(lost) > SHOWN else ""
         refusals = [
-            str(problem)
+            problem.text if problem.has_usual_remedy else f"{problem.text} ({problem.remedy})"
             for state in after.values()
             for problem in state.refusals
-            if not (problem.of_file or problem.keyword)
+            if problem.kind is ProblemKind.KERNEL_REFUSES
         ]
         view = msgspec.structs.replace(
             view,

@@ -7,7 +7,6 @@ import sys
 import time
 from pathlib import Path
 from typing import Final, assert_never, final
-lazy from collections.abc import Callable, Iterable
 
 import msgspec
 
@@ -18,9 +17,12 @@ from lvskeeper.daemon.ipc.requests import (
     Confirm,
     CopyYoung,
     Deny,
+    Examine,
+    Examined,
     GetFiles,
     GetHandover,
     GetNode,
+    GetProblems,
     GetReadiness,
     GetRecording,
     GetServed,
@@ -39,28 +41,29 @@ from lvskeeper.daemon.ipc.requests import (
     Withdraw,
     WriteRecording,
 )
+from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.event_history import EventHistory
 from lvskeeper.daemon.supervisor.flight_recorder import FlightRecorder
+from lvskeeper.daemon.supervisor.problem_watch import ProblemWatch
 from lvskeeper.daemon.supervisor.reloads import Reloads
 from lvskeeper.daemon.supervisor.role_manager import RoleManager, RoleSlot
 from lvskeeper.observe.events import operator as events
 from lvskeeper.observe.events.event_ring import EventsView
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import (
-    HandoverProgressView,
-    IpvsProcessView,
-    OverridesView,
-    ProblemView,
-)
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.director import HandoverProgressView, IpvsProcessView, OverridesView
 from lvskeeper.observe.views.nodes import DirectorHealth
 from lvskeeper.observe.views.role_title import role_title
 from lvskeeper.observe.views.snapshot import (
     DEATH_TIMEOUT,
     DaemonView,
-    Problem,
+    ErrorView,
+    ProblemsView,
     RecordingView,
     ReloadView,
     RoleView,
+    Snapshot,
 )
 
 ROLE_TIMEOUT: Final = 3.0
@@ -72,17 +75,6 @@ ORDER_TIMEOUT: Final = 15.0
 """Seconds. How long an override may take until it is in the kernel's table."""
 RELOAD_TIMEOUT: Final = 300.0
 """Seconds. How long a reload may take: loading the file, and applying it in both roles."""
-
-
-@final
-class _Snapshot(msgspec.Struct, frozen=True):
-    """A snapshot of the daemon, with the JSON that the roles sent."""
-
-    daemon: DaemonView
-    director: msgspec.Raw
-    router: msgspec.Raw
-    bfd: msgspec.Raw
-    problems: tuple[Problem, ...]
 
 
 @final
@@ -121,9 +113,11 @@ class RequestHandler:
         self.flight_recorder: Final = FlightRecorder(
             self._flight_parts, event_history.ring, run_dir, emit
         )
-        event_history.on_entry = self.flight_recorder.on_entry
-        self.snmp_problem = self.mail_failure = ""
-        self.own_problems: Callable[[], Iterable[ProblemView]] = tuple
+        self.problems: Final = ProblemWatch(self._view, self._daemon, emit)
+        event_history.listeners += (self.flight_recorder.on_entry, self.problems.on_entry)
+        self.mail_failure = ""
+        self._errors: dict[str, ErrorView] = {}
+        """Why each role last failed to answer; that decides the HTTP status of a snapshot."""
         self._file = file
         self._started = time.monotonic()
         self._generation = 0
@@ -143,7 +137,7 @@ class RequestHandler:
         """Return the response to a request of the control socket."""
         try:
             match request.question:
-                case GetSnapshot() | GetNode() | GetFiles():
+                case GetSnapshot() | GetProblems() | GetNode() | GetFiles():
                     return await self._state(request.number, request.question)
                 case ListOverrides() | Override() | Deny() | MergeDenials() | MergeOverrides():
                     director, limit = self._role_manager.director, ORDER_TIMEOUT
@@ -158,8 +152,15 @@ class RequestHandler:
                     self._reloads.confirm()
                     self._emit(events.ReloadConfirmed(request.by))
                     return Response(request.number)
-                case GetRecording() | GetServed() | GetReadiness() | Withdraw() | CopyYoung():
-                    problem = Problem("bad_request", "only the supervisor asks a role for this")
+                case (
+                    Examine()
+                    | GetRecording()
+                    | GetServed()
+                    | GetReadiness()
+                    | Withdraw()
+                    | CopyYoung()
+                ):
+                    problem = ErrorView("bad_request", "only the supervisor asks a role for this")
                     return Response(request.number, problem=problem)
                 case ReadEvents() | WriteRecording():
                     found = await self._answer_from_history(request.question, request.by)
@@ -233,7 +234,7 @@ class RequestHandler:
             view = ReloadView(applied=False, message="the reload was requested")
             return Response(number, msgspec.Raw(msgspec.json.encode(view)))
         view = await order.result(RELOAD_TIMEOUT)
-        problem = None if view.applied else Problem("refused", view.message)
+        problem = None if view.applied else ErrorView("refused", view.message)
         return Response(number, msgspec.Raw(msgspec.json.encode(view)), problem)
 
     async def query_role(
@@ -250,39 +251,47 @@ class RequestHandler:
                 f"the {role_title(slot.name)} is not running",
                 "lvskeeper restarts it. Try again in a moment.",
             )
-        longest = VIEW_TIMEOUT if isinstance(question, GetSnapshot) else 0.0
+        longest = VIEW_TIMEOUT if isinstance(question, GetSnapshot | Examine) else 0.0
         given = ROLE_TIMEOUT if limit is None else limit
         return await slot.role.query(question, given, by, longest=longest)
 
-    async def _state(self, number: int, question: GetSnapshot | GetNode | GetFiles) -> Response:
-        if isinstance(question, GetFiles):
-            running = self._reloads.running
-            return Response(number, running.files if running else msgspec.Raw(b"{}"))
-        if isinstance(question, GetNode):
-            return await self._node(number)
-        return await self._snapshot(number, question)
+    async def _state(
+        self, number: int, question: GetSnapshot | GetProblems | GetNode | GetFiles
+    ) -> Response:
+        match question:
+            case GetFiles():
+                running = self._reloads.running
+                return Response(number, running.files if running else msgspec.Raw(b"{}"))
+            case GetNode():
+                return await self._node(number)
+            case GetProblems():
+                snapshot, _ = await self.problems.examine(for_client=True, with_view=False)
+                listed = ProblemsView(snapshot.daemon.host, snapshot.problems)
+                return Response(number, msgspec.Raw(msgspec.json.encode(listed)))
+            case GetSnapshot():
+                return await self._snapshot(number, question)
 
     async def _snapshot(self, number: int, question: GetSnapshot) -> Response:
-        if not question.roles:
-            alone = _Snapshot(self._daemon(), NOTHING, NOTHING, NOTHING, ())
-            return Response(number, msgspec.Raw(msgspec.json.encode(alone)))
-        manager = self._role_manager
-        found = await asyncio.gather(
-            *(
-                self._view(slot, question)
-                for slot in (manager.director, manager.router, manager.bfd)
+        views: dict[str, msgspec.Raw] = {}
+        if question == GetSnapshot():
+            snapshot, views["director"] = await self.problems.examine(
+                for_client=True, with_view=True
             )
-        )
-        director, router, bfd = (body for body, _ in found)
-        problems = tuple(problem for _, problem in found if problem is not None)
-        whole = _Snapshot(self._daemon(), director, router, bfd, problems)
-        body = msgspec.Raw(msgspec.json.encode(whole))
-        return Response(number, body, problems[0] if problems else None)
+        else:
+            roles = [*RoleName] if question.roles else []
+            answers = await asyncio.gather(*(self._view(role, question) for role in roles))
+            views = {
+                r: a for r, a in zip(roles, answers, strict=True) if isinstance(a, msgspec.Raw)
+            }
+            silent = tuple(answer for answer in answers if isinstance(answer, Problem))
+            snapshot = Snapshot(self._daemon(), None, None, silent)
+        body = msgspec.Raw(msgspec.json.encode(msgspec.structs.asdict(snapshot) | views))
+        error = next((self._errors[problem.role] for problem in snapshot.silent), None)
+        return Response(number, body, error)
 
     async def _node(self, number: int) -> Response:
-        manager = self._role_manager
-        (body, problem), (instances, _) = await asyncio.gather(
-            self._view(manager.director, GetNode()), self._view(manager.router, GetNode())
+        director, instances = await asyncio.gather(
+            self._view(RoleName.DIRECTOR, GetNode()), self._view(RoleName.ROUTER, GetNode())
         )
         running, daemon = self._reloads.running, self._daemon()
         view = _Node(
@@ -290,9 +299,9 @@ class RequestHandler:
             running.fingerprint if running else "",
             daemon.generation,
             daemon.applied_age,
-            body,
-            problem.message if problem else "",
-            instances,
+            NOTHING if isinstance(director, Problem) else director,
+            director.text if isinstance(director, Problem) else "",
+            NOTHING if isinstance(instances, Problem) else instances,
         )
         return Response(number, msgspec.Raw(msgspec.json.encode(view)))
 
@@ -305,16 +314,18 @@ class RequestHandler:
         )
         return _or_problem(director), _or_problem(router)
 
-    async def _view(
-        self, slot: RoleSlot, question: GetSnapshot | GetNode
-    ) -> tuple[msgspec.Raw, Problem | None]:
-        if slot.spec == NOTHING and slot is not self._role_manager.director:
-            return NOTHING, None
+    async def _view(self, role: RoleName, question: RoleQuestion) -> msgspec.Raw | Problem:
+        slot = self._role_manager.slots[role]
+        if slot.spec == NOTHING and role is not RoleName.DIRECTOR:
+            return NOTHING
         try:
             reply = await self.query_role(slot, question)
         except RequestError as error:
-            return NOTHING, msgspec.structs.replace(error.problem, role=slot.name)
-        return reply.body, reply.problem
+            reply = Response(0, problem=error.problem)
+        if reply.problem is None:
+            return reply.body
+        self._errors[role] = reply.problem
+        return Problem.of(ProblemKind.PROCESS_SILENT, role.value, reply.problem.message)
 
     def _daemon(self) -> DaemonView:
         now, deadline = time.monotonic(), self._reloads.deadline
@@ -340,12 +351,9 @@ class RequestHandler:
             ),
             dry_run=self._dry_run,
             host=os.uname().nodename,
-            snmp_problem=self.snmp_problem,
-            mistakes=self._reloads.running.mistakes if self._reloads.running else (),
             warnings=self._reloads.running.other_warnings if self._reloads.running else (),
             mail_failure=self.mail_failure,
-            refusals=tuple(self.own_problems()),
-            state_problem=self.event_history.problem,
+            lists_problems=True,
         )
 
 
@@ -355,12 +363,14 @@ def _or_problem(found: Response | BaseException) -> Response | RequestError:
     raise found
 
 
-def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:
+def _view_of_idle(question: RoleQuestion) -> msgspec.Struct | None:  # noqa: PLR0911 - a case each
     """Return the answer of an IPVS process that does not run because it has nothing to do."""
     now = time.monotonic()
     match question:
         case GetSnapshot():
             return IpvsProcessView(now)
+        case Examine():
+            return Examined((), msgspec.Raw(msgspec.json.encode(IpvsProcessView(now))))
         case GetNode():
             return DirectorHealth({}, ())
         case GetReadiness():

@@ -18,7 +18,7 @@ from lvskeeper.daemon.supervisor.request_handler import RequestHandler
 from lvskeeper.daemon.supervisor.role_manager import RoleManager
 from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 lazy from lvskeeper.daemon.supervisor.check_process import CheckProcess
 lazy from lvskeeper.daemon.supervisor.snmp_process import SnmpProcess
 
@@ -102,11 +102,13 @@ class SideProcesses:
         for slot in (self._overload, self._checks, self._snmp):
             await slot.close()
 
-    def problems(self) -> Iterator[ProblemView]:
-        """Yield the full tables of the kernel, and the TLS files that checks cannot use."""
+    def problems(self) -> Iterator[Problem]:
+        """Yield what the side processes have found."""
         yield from table_problems(self._overload.processes)
         for checks in self._checks.processes:
             yield from checks.tls_files.problems()
+        for snmp in self._snmp.processes:
+            yield from snmp.problems
 
     def _needs_checks(self, loaded: Loaded) -> bool:
         return loaded.has_checks and self._check_socket is not None

@@ -17,6 +17,8 @@ from lvskeeper.daemon.supervisor.role_manager import RoleManager
 from lvskeeper.daemon.supervisor.side_process import SideProcess
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 lazy from lvskeeper.daemon.snmp.agent import snmp_main
 
 
@@ -38,18 +40,14 @@ class SnmpProcess(SideProcess):
         self._forwarded = after
         self._specs: Specs | None = None
         self._channel: Channel | None = None
+        self.problems: tuple[Problem, ...] = ()
+        """Why snmpd gets no answers."""
 
     @override
     async def _configure(self, loaded: Loaded) -> None:
         self._specs = Specs(loaded.snmp, loaded.spec, loaded.router)
         if self._channel is not None:
             self._tasks.create_task(self._send(self._channel, self._specs))
-
-    @override
-    async def close(self) -> None:
-        """End the process after sending it the last events."""
-        await super().close()
-        self._handler.snmp_problem = ""
 
     @override
     def _main(self, sock: socket.socket) -> int:
@@ -108,8 +106,9 @@ class SnmpProcess(SideProcess):
 
     def _report(self, news: Connection) -> None:
         if news.problem:
-            self._handler.snmp_problem = f"{news.socket}: {news.problem}"
+            text = f"SNMP: {news.socket}: {news.problem}"
+            self.problems = (Problem.of(ProblemKind.SNMP_FAILS, "", text),)
             self._emit(notify_events.SnmpFailed(news.socket, news.problem))
         else:
-            self._handler.snmp_problem = ""
+            self.problems = ()
             self._emit(notify_events.SnmpConnected(news.socket))

@@ -10,9 +10,10 @@ import contextlib
 import signal
 import socket
 import time
-from collections.abc import Callable, Coroutine, Iterator, Mapping
+from collections.abc import Callable, Coroutine, Mapping
+from itertools import chain
 from pathlib import Path
-from typing import Final, TextIO, assert_never, final
+from typing import Final, assert_never, final
 
 import msgspec
 from msgspec import Struct
@@ -73,14 +74,13 @@ from lvskeeper.kernel_names import daemon_number
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.snapshot import ReloadView
+from lvskeeper.observe.views.snapshot import MAX_LINES, ReloadView
 from lvskeeper.units import format_duration
 lazy from lvskeeper.daemon.specs.common import MailSpec
 lazy from lvskeeper.daemon.supervisor.cleanup import left_behind
 lazy from lvskeeper.daemon.supervisor.keepalived_dump import KeepalivedDumper
 lazy from lvskeeper.daemon.supervisor.lifetime_scripts import run_to_end
 lazy from lvskeeper.daemon.supervisor.mail_queue import MailQueue
-lazy from lvskeeper.daemon.supervisor.problem_watch import ProblemWatch
 
 START_RETRY_DELAY: Final = 0.5
 """Seconds between two attempts to apply the first configuration."""
@@ -126,14 +126,12 @@ class Supervisor:
         settings: Settings,
         mains: Mapping[RoleName, Callable[[socket.socket], int]],
         emit: Emit,
-        report: TextIO,
     ) -> None:
         """*mains* has each role's main function, which gets one end of a channel."""
         self._settings = settings
         self._event_history = EventHistory(settings.state_dir)
         emit = self._event_history.tee("supervisor", emit)
         self._emit = emit
-        self._report = report
         self._mails: MailQueue | None = None
         self._claim: socket.socket | None = None
         """The socket that reserves the daemon's number."""
@@ -153,6 +151,7 @@ class Supervisor:
             run_dir=settings.run_dir,
             dry_run=settings.dry_run,
         )
+        self._problems = self._request_handler.problems
         self._loader = ConfigLoader(settings.file, settings.load_options)
         self._config_applier = ConfigApplier(self._role_manager, self._request_handler, emit)
         self._reporter = ReloadReporter(
@@ -164,6 +163,7 @@ class Supervisor:
             settings.run_dir,
             emit,
             self._request_handler.answer,
+            self._problems.on_control_facts,
             settings.web,
             dry_run=settings.dry_run,
         )
@@ -176,7 +176,10 @@ class Supervisor:
             check_socket=settings.check_socket,
             dry_run=settings.dry_run,
         )
-        self._request_handler.own_problems = self._side_processes.problems
+        self._problems.own_problems = lambda: chain(
+            self._side_processes.problems(), self._event_history.problems()
+        )
+        self._problems.on_list = self._systemd_status.on_problems
 
     async def run(self) -> ExitStatus:
         """Start, serve until a stop is requested, and stop; return the exit status."""
@@ -196,8 +199,9 @@ class Supervisor:
                 self._catch_dump_signals()
                 status = await self._unless_stopped(self._start(started))
                 if status is None or status is ExitStatus.OK:
-                    with self._showing_problems(tasks):
-                        await self._serve()
+                    watching = tasks.create_task(self._problems.run())
+                    await self._serve()
+                    watching.cancel()
                     await self._request_handler.copy_young_connections()
                     keeps_services = self._keeps_services()
                     if not keeps_services:
@@ -218,15 +222,6 @@ class Supervisor:
                 self._claim.close()
             lock.close()
             remove_pid_file(self._settings.pid_file)  # last, as callers then start the next daemon
-
-    @contextlib.contextmanager
-    def _showing_problems(self, tasks: asyncio.TaskGroup) -> Iterator[None]:
-        with contextlib.ExitStack() as stack:
-            if self._systemd_status.is_wanted:
-                answer = self._request_handler.answer
-                watch = ProblemWatch(answer, self._event_history, self._systemd_status)
-                stack.callback(tasks.create_task(watch.run()).cancel)
-            yield
 
     def _catch_signals(self) -> None:
         loop = asyncio.get_running_loop()
@@ -292,7 +287,7 @@ class Supervisor:
             self._show(loaded)
             self._emit(
                 events.ConfigurationRefused(
-                    str(self._settings.file), len(loaded.errors), loaded.errors[0]
+                    str(self._settings.file), len(loaded.errors), loaded.errors[0], loaded.note
                 )
             )
             return loaded.status
@@ -309,6 +304,7 @@ class Supervisor:
         match answer:
             case Applied():
                 self._reloads.on_applied(loaded)
+                self._problems.follow(loaded)
                 # Before the start returns, because `status` must work then.
                 await self._side_processes.apply(loaded, self._tasks)
                 self._systemd_status.on_ready(answer)
@@ -444,6 +440,7 @@ class Supervisor:
             order.complete(ReloadView(applied=False, message=message))
             return None
         self._reloads.on_applied(loaded, order)
+        self._problems.follow(loaded)
         await self._side_processes.apply(loaded, self._tasks)
         took = time.monotonic() - started
         for event in applied_events(order, answer, took):
@@ -473,9 +470,8 @@ class Supervisor:
             )
 
     def _show(self, loaded: Loaded) -> None:
-        with contextlib.suppress(OSError, ValueError):
-            self._report.write(loaded.report)
-            self._report.flush()
+        for error in loaded.errors[:MAX_LINES]:
+            self._emit(events.ConfigurationError(error, loaded.hints.get(error, "")))
 
     def _on_news(self, slot: RoleSlot, news: News) -> None:
         match news:

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Callable, Collection, Iterable, MutableMapping
+from collections.abc import Callable, Collection, Iterable, MutableMapping, Sequence
 from typing import Final, final
 
 from msgspec import Struct, field
@@ -18,6 +18,8 @@ lazy import asyncio_dgram
 
 from lvskeeper.daemon.ipc.channel import Applied, Heartbeat
 from lvskeeper.daemon.specs.role_name import RoleName
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.status.problem_text import briefly
 from lvskeeper.observe.status.text_table import format_summary
 
 ROUND_SHARE: Final = 0.5
@@ -146,18 +148,11 @@ class SystemdStatus:
         self._pinged = clock()
         self._counts: dict[RoleName, tuple[int, int]] = {}
         self._serves = False
-        self.problem = ""
-        """The worst problem, for the status line."""
+        self._problem = ""
 
-    @property
-    def is_wanted(self) -> bool:
-        """Whether systemd has started the daemon, and reads the status line."""
-        return self._systemd.is_connected
-
-    @property
-    def real_servers(self) -> int:
-        """The number of real servers."""
-        return self._counts.get(RoleName.DIRECTOR, (0, 0))[1]
+    def on_problems(self, problems: Sequence[Problem]) -> None:
+        """Show the worst of *problems* in the status line."""
+        self._problem = briefly(problems)
 
     def on_ready(self, applied: Applied | None = None) -> None:
         """Report that *applied* is served, or that the old configuration still is."""
@@ -205,5 +200,5 @@ class SystemdStatus:
         masters, instances = self._counts.get(RoleName.ROUTER, (0, 0))
         up, servers = self._counts.get(RoleName.DIRECTOR, (0, 0))
         return "; ".join(
-            filter(None, (format_summary(masters, instances, up, servers), self.problem))
+            filter(None, (format_summary(masters, instances, up, servers), self._problem))
         )

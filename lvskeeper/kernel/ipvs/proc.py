@@ -41,6 +41,8 @@ FIXED_TIMEOUTS: Final = {
     (Protocol.SCTP, "ESTABLISHED"): 900,
 }
 """Seconds, by protocol and state; ``tcp_timeouts`` and ``sctp_timeouts`` in the kernel."""
+_CLOSED: Final = {b"TIME_WAIT": 120, b"CLOSE": 10}
+"""The same for the states at the end of a TCP connection."""
 
 
 @final
@@ -98,6 +100,19 @@ def has_several_clients(server: DestKey) -> bool:
             if len(clients) > 1:
                 return True
     return False
+
+
+def has_closed_lately(server: DestKey, seconds: float) -> bool:
+    """Return whether a TCP connection to *server* has been closed in the last *seconds*.
+
+    It reads for :data:`LISTING_TIMEOUT` at most.
+    """
+    server_field = f" {_written(server)} ".encode()
+    lines = (line for line in connection_lines(LISTING_TIMEOUT) if server_field in line)
+    return any(
+        words[7] in _CLOSED and _CLOSED[words[7]] - int(words[8]) <= seconds
+        for words in map(bytes.split, lines)
+    )
 
 
 def clients_of(

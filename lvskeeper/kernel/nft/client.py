@@ -1,38 +1,25 @@
-"""Access to nftables: transactions, the content of lvskeeper's table, the generation.
+"""Access to nftables: transactions, and the content of lvskeeper's table.
 
 Everything works on the network namespace of the process. A small transaction goes through
 libnftables in a thread of this process (0.3 ms). Everything else goes through the ``nft`` program
-(10 to 30 ms), whose crashes do not affect this process. Reading the :class:`Generation` costs some
-ten microseconds, so the caller lists and compares the table only after a change.
+(10 to 30 ms), whose crashes do not affect this process.
 """
 
 import asyncio
 import contextlib
-import errno
 import os
 import re
-import socket
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Final, final
 
 from lvskeeper.core.fullnat.nft_parts import FAMILY, TABLE
 from lvskeeper.core.fullnat.table_content import Content, parse_listing
 from lvskeeper.errors import ExitStatus, OperatorError
+from lvskeeper.kernel.nft.generation import Generation
 from lvskeeper.kernel.nft.libnftables import LIBRARY, Context
-from lvskeeper.kernel.nft.nfnetlink import (
-    FIRST,
-    GET_TABLE,
-    INET,
-    NETLINK_NETFILTER,
-    NFTABLES,
-    TABLE_NAME,
-    attributes,
-    request,
-)
 from lvskeeper.kernel.system.own_loop import run_in_own_loop
 from lvskeeper.kernel.system.programs import KILL_TIMEOUT, SEARCH_PATH, find_program, run_program
 from lvskeeper.kernel_names import numbered
-from lvskeeper.netlink import NLMSG_ERROR, attribute, error_of, messages
 
 NFT_TIMEOUT: Final = 60.0
 """Seconds. Time limit of a transaction; 5,000 services take 0.1 s, on a busy machine far longer."""
@@ -41,12 +28,6 @@ SMALL_TEXT: Final = 16 << 10
 """Characters. Longest transaction for libnftables: some 300 elements, a few ms."""
 
 _MAX_MESSAGE_LENGTH: Final = 400
-
-_GET_GENERATION: Final = NFTABLES << 8 | 16
-"""``NFT_MSG_GETGEN``."""
-_TABLE_HANDLE: Final = 4
-_GENERATION_ID: Final = 1
-"""``NFTA_GEN_ID``, a big-endian 32-bit number."""
 
 
 type RunProgram = Callable[[Sequence[str], bytes, float], Awaitable[tuple[int, bytes, str]]]
@@ -242,80 +223,6 @@ def refusal(errors: str, text: str) -> OperatorError:
     return OperatorError(message, status=ExitStatus.KERNEL)
 
 
-@final
-class Generation:
-    """Reads the nftables generation and tables of the namespace it was created in."""
-
-    _DEADLINE: Final = 1.0
-
-    def __init__(self) -> None:
-        try:
-            self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
-        except OSError as error:
-            raise OperatorError(
-                f"this kernel has no netlink access to netfilter: {error.strerror}",
-                status=ExitStatus.UNSUPPORTED,
-                hint="Load nf_tables, or use a kernel with CONFIG_NF_TABLES.",
-            ) from error
-        self._socket.settimeout(self._DEADLINE)
-        self._sequence = 0
-
-    def close(self) -> None:
-        """Close the socket."""
-        self._socket.close()
-
-    def read(self) -> int:
-        """Return the generation; the kernel answers inside the send, so this does not block."""
-        try:
-            answer = self._query(_GET_GENERATION)
-        except OSError as error:
-            raise _read_failure("generation", error) from error
-        return int.from_bytes(answer[_GENERATION_ID], "big")
-
-    def has_table(self, name: str) -> bool:
-        """Return whether the inet family has a table *name*; does not block."""
-        return bool(self.table_handle(name))
-
-    def table_handle(self, name: str) -> int:
-        """Return the handle of table *name*, new with each creation (Linux 4.16); 0 if absent."""
-        try:
-            found = self._query(GET_TABLE, INET, attribute(TABLE_NAME, name.encode() + b"\0"))
-        except FileNotFoundError:
-            return 0
-        except OSError as error:
-            raise _read_failure("tables", error) from error
-        return int.from_bytes(found.get(_TABLE_HANDLE, b"\1"))
-
-    def _query(self, kind: int, family: int = 0, body: bytes = b"") -> dict[int, bytes]:
-        """Return the reply to a request; repeat the request once if the reply was lost."""
-        try:
-            return self._query_once(kind, family, body)
-        except OSError as error:
-            if not isinstance(error, TimeoutError) and error.errno != errno.ENOBUFS:
-                raise
-        return self._query_once(kind, family, body)
-
-    def _query_once(self, kind: int, family: int, body: bytes) -> dict[int, bytes]:
-        self._sequence = (self._sequence + 1) & 0xFFFFFFFF
-        self._socket.send(request(kind, 0, self._sequence, family, body))
-        while True:
-            answer = self._socket.recv(4096)
-            for reply_type, sequence, start, end in messages(answer):
-                if sequence != self._sequence:
-                    continue  # a late reply to a request that timed out
-                if reply_type == NLMSG_ERROR:
-                    code = error_of(answer, start, end)
-                    raise OSError(code, os.strerror(code))
-                return attributes(answer, start + FIRST, end)
-
-
-def table_handle(name: str) -> int:
-    """Return :meth:`Generation.table_handle`; 0 also on a kernel without nftables."""
-    with contextlib.suppress(OperatorError), contextlib.closing(Generation()) as kernel:
-        return kernel.table_handle(name)
-    return 0
-
-
 def tried_by_program(text: str) -> bool:
     """Execute *text* with the nft program, from a thread without a loop; return if it worked."""
     if (program := find_program("nft")) is None:
@@ -325,14 +232,3 @@ def tried_by_program(text: str) -> bool:
         return not run_in_own_loop(lambda: _run_child(argv, text.encode(), NFT_TIMEOUT))[0]
     except OSError:
         return False
-
-
-def _read_failure(what: str, error: OSError) -> OperatorError:
-    denied = error.errno == errno.EPERM
-    return OperatorError(
-        f"cannot read the nftables {what}: {error.strerror or error}",
-        status=ExitStatus.PERMISSION if denied else ExitStatus.UNSUPPORTED,
-        hint="Run it as root, or with CAP_NET_ADMIN."
-        if denied
-        else "Load nf_tables, or use a kernel with CONFIG_NF_TABLES.",
-    )

@@ -7,11 +7,11 @@ from typing import Final
 
 import msgspec
 
-from lvskeeper.core.firewall.iptables import parse_saved, uses_iptables, with_iptables
-from lvskeeper.core.firewall.listing import FAMILIES, FirewallTable, parse_ruleset
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.system.programs import SEARCH_PATH, find_program, run_program
 from lvskeeper.kernel_names import PREFIX
+lazy from lvskeeper.core.firewall.iptables import parse_saved, uses_iptables, with_iptables
+lazy from lvskeeper.core.firewall.listing import FAMILIES, FirewallTable, parse_ruleset
+lazy from lvskeeper.kernel.system.programs import SEARCH_PATH, find_program, run_program
 
 LISTING_TIMEOUT: Final = 10.0
 """Seconds. Time limit of one listing; a set may have hundreds of thousands of addresses."""

@@ -9,8 +9,9 @@ from typing import Final, final
 
 from lvskeeper.core.fullnat.nft_parts import removal
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.nft.client import table_handle, tried_by_program
+from lvskeeper.kernel.nft.client import tried_by_program
 from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.generation import table_handle
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel_names import numbered
 

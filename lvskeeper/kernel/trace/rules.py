@@ -18,7 +18,8 @@ from lvskeeper.core.fullnat.nft_parts import TABLE
 from lvskeeper.core.trace.steps import Endpoint, Flag, Place, RuleDrop, Step
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.monitor import Monitor, Overrun
-from lvskeeper.kernel.nft.client import Generation, refusal
+from lvskeeper.kernel.nft.client import refusal
+from lvskeeper.kernel.nft.generation import Generation
 from lvskeeper.kernel.nft.libnftables import Context
 from lvskeeper.kernel.nft.nfnetlink import FIRST, NETLINK_NETFILTER, NFTABLES, attributes
 from lvskeeper.kernel.system.sockets import set_receive_buffer

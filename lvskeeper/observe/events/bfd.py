@@ -23,10 +23,6 @@ class BfdSessionDown(Event, frozen=True):
     NAME: ClassVar = "bfd_session_down"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.BFD_DOWN, Kind.FAST_FAILOVER_OFF)
-    CURE: ClassVar = (
-        "If the neighbour runs, look for a link that loses packets, a firewall that drops UDP to "
-        "port 3784 or 4784, or a machine that is too busy for the interval."
-    )
     session: Annotated[str, "name of the session"]
     neighbour: Annotated[str, "address of the neighbour"]
     reason: Annotated[str, "why"]
@@ -55,7 +51,6 @@ class BfdSocketFailed(Event, frozen=True):
     NAME: ClassVar = "bfd_socket_failed"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.BFD_DOWN, Kind.FAST_FAILOVER_OFF)
-    CURE: ClassVar = "Follow the instruction in `hint`."
     reason: Annotated[str, "error of the kernel"]
     hint: Annotated[str, "what to do"]
 
@@ -67,7 +62,6 @@ class BfdSendFailed(Event, frozen=True):
     NAME: ClassVar = "bfd_send_failed"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.BFD_DOWN, Kind.FAST_FAILOVER_OFF)
-    CURE: ClassVar = "Follow the instruction in `hint`."
     session: Annotated[str, "name of the session"]
     reason: Annotated[str, "error of the kernel"]
     hint: Annotated[str, "what to do"]

@@ -52,6 +52,19 @@ class ConfigurationRefused(Event, frozen=True):
     file: Annotated[str, "configuration file"]
     errors: Annotated[int, "number of errors"]
     first: Annotated[str, "the first error, with file and line"]
+    hint: Annotated[str, "advice about all errors"] = ""
+
+
+@final
+class ConfigurationError(Event, frozen=True):
+    """One error of a file that a start or a reload refuses."""
+
+    NAME: ClassVar = "configuration_error"
+    LEVEL: ClassVar = Level.ERROR
+    PROBLEMS: ClassVar = (Kind.RELOAD_FAILED,)
+    MOMENTARY: ClassVar = "At a start, the daemon exits."
+    error: Annotated[str, "the error, with file and line"]
+    hint: Annotated[str, "what to do"]
 
 
 @final
@@ -62,7 +75,6 @@ class ConfigurationWarned(Event, frozen=True):
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.FILE_MISTAKE,)
     MOMENTARY: ClassVar = "The other warnings are advice, which `lvskeeper check` repeats."
-    CURE: ClassVar = "Run `lvskeeper check FILE`: it shows each warning with a hint."
     file: Annotated[str, "configuration file"]
     warnings: Annotated[int, "number of warnings"]
     first: Annotated[str, "the first warning, with file and line"]
@@ -91,7 +103,6 @@ class ReloadRefused(Event, frozen=True):
     NAME: ClassVar = "reload_refused"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.RELOAD_FAILED,)
-    CURE: ClassVar = "Correct the errors that `lvskeeper check FILE` lists, then reload again."
     file: Annotated[str, "configuration file"]
     errors: Annotated[int, "number of errors"]
     first: Annotated[str, "the first error, with file and line"]
@@ -104,7 +115,6 @@ class ReloadLostService(Event, frozen=True):
     NAME: ClassVar = "reload_lost_service"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.RELOAD_FAILED,)
-    CURE: ClassVar = "Remove the cause that `what` names, or restore the old file; then reload."
     what: Annotated[str, "the lost VRRP instances and virtual servers, each with the reason"]
 
 
@@ -116,7 +126,6 @@ class ApplyFailed(Event, frozen=True):
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.RELOAD_FAILED, Kind.PROCESS_SILENT)
     MOMENTARY: ClassVar = "At a start, the daemon ends."
-    CURE: ClassVar = "Follow the instruction in `hint`."
     message: Annotated[str, "what failed, and why"]
     hint: Annotated[str, "what to do"]
 
@@ -143,7 +152,6 @@ class UpkeepFailed(Event, frozen=True):
     NAME: ClassVar = "upkeep_failed"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES, Kind.FILE_UNUSABLE, Kind.TABLE_FULL)
-    CURE: ClassVar = "Follow the instruction in `hint`."
     message: Annotated[str, "what failed, and why"]
     hint: Annotated[str, "what to do"]
 
@@ -158,10 +166,6 @@ class KernelTableFull(Event, frozen=True):
     NAME: ClassVar = "kernel_table_full"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.TABLE_FULL, Kind.CONNTRACK_FULL)
-    CURE: ClassVar = (
-        "Raise `net.netfilter.nf_conntrack_max`, or `net.ipv4.neigh.default.gc_thresh3` and the "
-        "same for IPv6."
-    )
     tables: Annotated[str, "`conntrack`, `neighbours` or both"]
 
 
@@ -244,7 +248,6 @@ class RoleDied(Event, frozen=True):
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.PROCESS_SILENT, Kind.PROCESS_DIES)
     MOMENTARY: ClassVar = "A single restart repairs it."
-    CURE: ClassVar = "Find the cause in the log lines before this one; report a traceback as a bug."
     process: Annotated[str, "director or router"]
     status: Annotated[str, "exit status or signal"]
     restart_in: Annotated[str, "pause before the restart"]
@@ -293,9 +296,6 @@ class RoleStuck(Event, frozen=True):
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.PROCESS_SILENT, Kind.PROCESS_DIES)
     MOMENTARY: ClassVar = "A single restart repairs it."
-    CURE: ClassVar = (
-        "Check whether the machine is overloaded: a role sends a heartbeat every second."
-    )
     process: Annotated[str, "director, router, bfd or control"]
     silent: Annotated[str, "time since the last heartbeat"]
 
@@ -346,15 +346,31 @@ class ServiceRemoved(Event, frozen=True):
 
 
 @final
+class RealServersAdded(Event, frozen=True):
+    """A reload has added real servers to a virtual server, or the virtual server itself."""
+
+    NAME: ClassVar = "real_servers_added"
+    virtual_server: Annotated[str, "the virtual server"]
+    real_servers: Annotated[str, "their addresses and ports; a long list takes several events"]
+
+
+@final
+class RealServersRemoved(Event, frozen=True):
+    """A reload has removed real servers from a virtual server, or the virtual server itself."""
+
+    NAME: ClassVar = "real_servers_removed"
+    virtual_server: Annotated[str, "the virtual server"]
+    real_servers: Annotated[str, "their addresses and ports; a long list takes several events"]
+
+
+@final
 class DriftRepaired(Event, frozen=True):
     """Another program changed the kernel's IPVS table; lvskeeper restored it."""
 
     NAME: ClassVar = "drift_repaired"
     LEVEL: ClassVar = Level.WARNING
-    MOMENTARY: ClassVar = "The table is repaired already."
-    CURE: ClassVar = (
-        "Find the program that writes: ipvsadm, keepalived, another lvskeeper or a boot script."
-    )
+    PROBLEMS: ClassVar = (Kind.DRIFT_RETURNS,)
+    MOMENTARY: ClassVar = "A single repair leaves none."
     differences: Annotated[int, "number of differences"]
     repaired: Annotated[str, "the first few repairs"]
     took: Annotated[str, "time from detection to repair"]
@@ -414,14 +430,14 @@ class DumpFailed(Event, frozen=True):
 class RepeatsSuppressed(Event, frozen=True):
     """The same event occurred several times within a minute; the repeats were only counted.
 
-    `--log-level debug` logs each of them.
+    The latest of them follows as a line of its own. `--log-level debug` logs each of them.
     """
 
     NAME: ClassVar = "repeats_suppressed"
     LEVEL: ClassVar = Level.NOTICE
     of: Annotated[str, "name of the event"]
     times: Annotated[int, "number of events that were not logged"]
-    during: Annotated[str, "time since the first one"]
+    during: Annotated[str, "time since the first of them"]
     latest: Annotated[str, "the fields of the latest one"]
 
 
@@ -437,6 +453,7 @@ def catalogue() -> tuple[type[Event], ...]:
     import lvskeeper.observe.events.links
     import lvskeeper.observe.events.notify
     import lvskeeper.observe.events.operator
+    import lvskeeper.observe.events.problems
     import lvskeeper.observe.events.programs
     import lvskeeper.observe.events.redispatch
     import lvskeeper.observe.events.resources

@@ -41,7 +41,6 @@ class NodeConfigurationDiffers(Event, frozen=True):
     NAME: ClassVar = "node_configuration_differs"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.NODES_DIFFER,)
-    CURE: ClassVar = "Copy the file to all nodes, and run `lvskeeper reload` on each."
     nodes: Annotated[str, "the nodes with each configuration"]
 
 

@@ -25,12 +25,15 @@ class Event(msgspec.Struct, frozen=True):
     NAME: ClassVar[str]
     LEVEL: ClassVar[Level] = Level.INFO
     CURE: ClassVar[str] = ""
+    """What to do, unless the steps of its ``PROBLEMS`` or a field of its own say that."""
     PROBLEMS: ClassVar[tuple[ProblemKind, ...]] = ()
     """For a warning or an error: ``status`` lists one of these for as long as its cause lasts."""
     MOMENTARY: ClassVar[str] = ""
     """Why it leaves no problem, or in which cases. A warning or an error needs one of the two."""
     PRIVATE: ClassVar[frozenset[str]] = frozenset()
     """Fields that the control socket shows, and no log: they may hold a secret."""
+    IS_ALWAYS_LOGGED: ClassVar[bool] = False
+    """Whether its repeats are logged too, because its sender limits their rate."""
 
     @property
     def level(self) -> Level:

@@ -20,7 +20,8 @@ class RulesetRepaired(Event, frozen=True):
 
     NAME: ClassVar = "ruleset_repaired"
     LEVEL: ClassVar = Level.WARNING
-    MOMENTARY: ClassVar = "The table is repaired already."
+    PROBLEMS: ClassVar = (Kind.DRIFT_RETURNS,)
+    MOMENTARY: ClassVar = "A single repair leaves none."
     CURE: ClassVar = (
         "Change firewall scripts to delete only their own tables instead of `flush ruleset`."
     )
@@ -36,7 +37,6 @@ class FirewallBlocks(Event, frozen=True):
     NAME: ClassVar = "firewall_blocks"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.FIREWALL,)
-    CURE: ClassVar = "Run the command in `cure`, which is that of the firewall's own program."
     rule: Annotated[str, "the rule, its chain and program, and what it does to which services"]
     cure: Annotated[str, "the command that lets the clients pass"]
 
@@ -181,7 +181,6 @@ class LocalAddressFailed(Event, frozen=True):
     NAME: ClassVar = "local_address_failed"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
-    CURE: ClassVar = "Check with `ip link` that the device exists and its name is correct."
     address: Annotated[str, "the LIP"]
     device: Annotated[str, "its device"]
     reason: Annotated[str, "why"]
@@ -228,7 +227,6 @@ class PoolNearlyFull(Event, frozen=True):
     NAME: ClassVar = "pool_nearly_full"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.PORTS_RUN_OUT,)
-    CURE: ClassVar = "Add LIPs to the pool or widen its port range, then reload."
     pool: Annotated[str, "local-address group"]
     server: Annotated[str, "the real server with the fewest free ports"]
     connections: Annotated[int, "connections to this server"]
@@ -246,7 +244,6 @@ class PoolExhausted(Event, frozen=True):
     NAME: ClassVar = "pool_exhausted"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.PORTS_RUN_OUT,)
-    CURE: ClassVar = "Add LIPs to the pool or widen its port range, then reload."
     pool: Annotated[str, "local-address group"]
     server: Annotated[str, "the real server with the fewest free ports"]
     connections: Annotated[int, "connections to this server"]
@@ -299,7 +296,6 @@ class ConntrackSmall(Event, frozen=True):
     NAME: ClassVar = "conntrack_small"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.CONNTRACK_SMALL,)
-    CURE: ClassVar = "Raise net.netfilter.nf_conntrack_max to the wanted size, on the host."
     limit: Annotated[int, "nf_conntrack_max"]
     wanted: Annotated[int, "the size for these services and the memory of this machine"]
 
@@ -311,7 +307,6 @@ class ConntrackNearlyFull(Event, frozen=True):
     NAME: ClassVar = "conntrack_nearly_full"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.CONNTRACK_FULL,)
-    CURE: ClassVar = _MORE_ENTRIES
     entries: Annotated[int, "connections in the table"]
     limit: Annotated[int, "nf_conntrack_max"]
 
@@ -326,7 +321,6 @@ class ConntrackFull(Event, frozen=True):
     NAME: ClassVar = "conntrack_full"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.CONNTRACK_FULL,)
-    CURE: ClassVar = _MORE_ENTRIES
     entries: Annotated[int, "connections in the table"]
     limit: Annotated[int, "nf_conntrack_max"]
     failures: Annotated[int, "dropped packets and removed connections since the last check"]

@@ -43,7 +43,6 @@ class RealServerDown(Event, frozen=True):
     NAME: ClassVar = "real_server_down"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.SERVER_DOWN,)
-    CURE: ClassVar = "Examine the real server; `phase` and `reason` say where the probe failed."
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
     check: Annotated[str, "the check that failed"]
@@ -131,7 +130,6 @@ class CertificateExpires(Event, frozen=True):
     NAME: ClassVar = "certificate_expires"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.CERTIFICATE_EXPIRES,)
-    CURE: ClassVar = "Renew the certificate on the real server."
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
     check: Annotated[str, "the check"]
@@ -190,7 +188,6 @@ class QuorumMissing(Event, frozen=True):
     NAME: ClassVar = "quorum_missing"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.QUORUM_LOST, Kind.SERVICE_DOWN)
-    CURE: ClassVar = "Repair the real servers, or lower `quorum`."
     virtual_server: Annotated[str, "the virtual server"]
     weight: Annotated[int, "total weight of the real servers that are up"]
     needed: Annotated[int, "quorum plus hysteresis"]
@@ -206,7 +203,6 @@ class QuorumLost(Event, frozen=True):
     NAME: ClassVar = "quorum_lost"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.QUORUM_LOST, Kind.SERVICE_DOWN)
-    CURE: ClassVar = "Repair the real servers, or lower `quorum`."
     virtual_server: Annotated[str, "the virtual server"]
     weight: Annotated[int, "total weight of the real servers that are up"]
     needed: Annotated[int, "quorum minus hysteresis"]
@@ -249,10 +245,6 @@ class RealServerSilent(Event, frozen=True):
     NAME: ClassVar = "real_server_silent"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.SERVICE_IN_DOUBT,)
-    CURE: ClassVar = (
-        "Run `lvskeeper doctor`: often a firewall on the director drops the replies. Otherwise "
-        "look at the firewall and the routes of the real server."
-    )
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
     what: Annotated[str, "what the counters show"]
@@ -281,10 +273,6 @@ class LipsRefused(Event, frozen=True):
     NAME: ClassVar = "lips_refused"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.LIPS_REFUSED,)
-    CURE: ClassVar = (
-        "Admit the LIPs in the firewall of the real server. If it admits them, check its route to "
-        "them, and that no other machine has them."
-    )
     real_server: Annotated[str, "the real server"]
     lips: Annotated[str, "the LIPs that fail"]
     reason: Annotated[str, "the error of their probes"]
@@ -306,7 +294,6 @@ class VirtualServerSilent(Event, frozen=True):
     NAME: ClassVar = "virtual_server_silent"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.SERVICE_SILENT,)
-    CURE: ClassVar = "As for `real_server_silent`."
     virtual_server: Annotated[str, "the virtual server"]
 
 
@@ -326,7 +313,6 @@ class BackupServersServe(Event, frozen=True):
     NAME: ClassVar = "backup_servers_serve"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.SERVER_DOWN, Kind.QUORUM_LOST)
-    CURE: ClassVar = "Repair the real servers that are down."
     virtual_server: Annotated[str, "the virtual server"]
     down: Annotated[str, "how many of its real servers are down"]
 

@@ -13,10 +13,6 @@ class VrrpLinkSilent(Event, frozen=True):
     NAME: ClassVar = "vrrp_link_silent"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.SILENT_LINK,)
-    CURE: ClassVar = (
-        "Check the switch port, the VLAN and the hypervisor's bridge of the director that gets no "
-        "answer. If both get answers, check the link between their switches."
-    )
     interface: Annotated[str, "the link"]
     peer: Annotated[str, "the other director"]
     result: Annotated[str, "which director gets answers from other machines on the link"]
@@ -39,10 +35,6 @@ class VrrpAdvertsMissing(Event, frozen=True):
     NAME: ClassVar = "vrrp_adverts_missing"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.ADVERTS_MISSING,)
-    CURE: ClassVar = (
-        "Look for a silent link, a firewall that drops IP protocol 112, or filtered multicast. "
-        "Without `watch_links`, clients may get no answer meanwhile."
-    )
     instance: Annotated[str, "name of the instance"]
     interface: Annotated[str, "where it expects the adverts"]
     evidence: Annotated[str, "how it knows of the master"]

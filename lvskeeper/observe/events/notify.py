@@ -59,7 +59,6 @@ class ScriptFailed(Event, frozen=True):
         "Only the scripts of a master count: the others often fail because there is nothing to "
         "stop."
     )
-    CURE: ClassVar = "Run the command by hand as the script user; `output` has its last lines."
     subject: Annotated[str, "the instance, group or server that changed its state"]
     command: Annotated[str, "the program"]
     status: Annotated[str, "exit status, signal or timeout"]
@@ -77,7 +76,6 @@ class NotifyProblem(Event, frozen=True):
     MOMENTARY: ClassVar = (
         "A lost line, a refused owner and a reader that ends with status 0 are single incidents."
     )
-    CURE: ClassVar = "Check that the FIFO exists and that its reader runs and reads."
     detail: Annotated[str, "the problem"]
 
 

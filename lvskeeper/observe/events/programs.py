@@ -28,7 +28,6 @@ class ToaUnavailable(Event, frozen=True):
     NAME: ClassVar = "toa_unavailable"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
-    CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
 
@@ -43,7 +42,6 @@ class ProxyProtocolUnavailable(Event, frozen=True):
     NAME: ClassVar = "proxy_protocol_unavailable"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
-    CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
 
@@ -55,7 +53,6 @@ class ProxyProtocolMismatch(Event, frozen=True):
     NAME: ClassVar = "proxy_protocol_mismatch"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.PROXY_MISMATCH,)
-    CURE: ClassVar = "Follow the instruction in `hint`."
     real_server: Annotated[str, "address and port"]
     reason: Annotated[str, "how it reacts"]
     hint: Annotated[str, "what to do"]
@@ -79,7 +76,6 @@ class FastPathUnavailable(Event, frozen=True):
     NAME: ClassVar = "fast_path_unavailable"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
-    CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
 
@@ -90,7 +86,8 @@ class ProgramsRepaired(Event, frozen=True):
 
     NAME: ClassVar = "programs_repaired"
     LEVEL: ClassVar = Level.WARNING
-    MOMENTARY: ClassVar = "The programs are attached again already."
+    PROBLEMS: ClassVar = (Kind.DRIFT_RETURNS,)
+    MOMENTARY: ClassVar = "A single repair leaves none."
     CURE: ClassVar = (
         "Let scripts with `tc` delete only their own filters, and keep the qdisc clsact."
     )
@@ -105,7 +102,6 @@ class ProgramsBypassed(Event, frozen=True):
     NAME: ClassVar = "programs_bypassed"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.FEATURE_FAILS,)
-    CURE: ClassVar = "Follow the hint."
     keyword: Annotated[str, "the keyword that needs them"]
     reason: Annotated[str, "the servers, the effect and the cause"]
     hint: Annotated[str, "what to do"]

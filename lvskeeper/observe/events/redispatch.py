@@ -16,7 +16,6 @@ class RealServerSuspect(Event, frozen=True):
     NAME: ClassVar = "real_server_suspect"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.SERVER_SUSPECT,)
-    CURE: ClassVar = "Examine the real server; its new clients reach the other servers meanwhile."
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
     reason: Annotated[str, "how the probe failed"]

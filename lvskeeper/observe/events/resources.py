@@ -34,7 +34,6 @@ class ResourceFailed(Event, frozen=True):
     NAME: ClassVar = "resource_failed"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.RESOURCE_FAILS, Kind.RESOURCE_STAYS, Kind.RESOURCE_GAVE_WAY)
-    CURE: ClassVar = "Read `output`, and run the command by hand as the same user."
     resource: Annotated[str, "its name"]
     command: Annotated[str, "`start`, `check` or `stop`"]
     reason: Annotated[str, "its exit status, or why it has none"]
@@ -49,6 +48,5 @@ class ResourceKeepsCrashing(Event, frozen=True):
     NAME: ClassVar = "resource_keeps_crashing"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.RESOURCE_CRASHES,)
-    CURE: ClassVar = "Read the program's own log."
     resource: Annotated[str, "its name"]
     crashes: Annotated[int, "how often so far"]

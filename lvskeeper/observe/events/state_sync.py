@@ -52,9 +52,6 @@ class StateSyncPeerLost(Event, frozen=True):
     NAME: ClassVar = "state_sync_peer_lost"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.SYNC_CUTS,)
-    CURE: ClassVar = (
-        "Check that conntrackd runs on the peer and that the link passes UDP in both directions."
-    )
     silence: Annotated[str, "time since its last message"]
     own: Annotated[int, "connections that the peer does not receive"]
 
@@ -142,7 +139,6 @@ class StateSyncCuts(Event, frozen=True):
     NAME: ClassVar = "state_sync_cuts"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.SYNC_CUTS,)
-    CURE: ClassVar = "Remove the causes in `reasons`; `kill -USR1` logs the counters behind them."
     reasons: Annotated[str, "why connections would be cut"]
 
 

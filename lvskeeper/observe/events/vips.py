@@ -24,7 +24,6 @@ class VipBindFailed(Event, frozen=True):
     NAME: ClassVar = "vip_bind_failed"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES,)
-    CURE: ClassVar = "Follow the instruction in `hint`."
     change: Annotated[str, "the requested change"]
     reason: Annotated[str, "why the kernel refused it"]
     hint: Annotated[str, "what to do"]
@@ -57,7 +56,6 @@ class VipChecksUnavailable(Event, frozen=True):
     NAME: ClassVar = "vip_checks_unavailable"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.KERNEL_REFUSES, Kind.FEATURE_FAILS)
-    CURE: ClassVar = "Run `lvskeeper doctor`, which names what is missing."
     reason: Annotated[str, "why it does not work"]
     hint: Annotated[str, "what to do, if known"]
 
@@ -93,7 +91,7 @@ class VipLost(Event, frozen=True):
 
     NAME: ClassVar = "vip_lost"
     LEVEL: ClassVar = Level.WARNING
-    PROBLEMS: ClassVar = (Kind.ADDRESS_MISSING,)
+    PROBLEMS: ClassVar = (Kind.ADDRESS_MISSING, Kind.DRIFT_RETURNS)
     MOMENTARY: ClassVar = "Usually it is restored at once."
     CURE: ClassVar = (
         "Find the program in `by`. Usual causes are systemd-networkd (set KeepConfiguration=yes "
@@ -144,7 +142,7 @@ class VipStray(Event, frozen=True):
 
     NAME: ClassVar = "vip_stray"
     LEVEL: ClassVar = Level.WARNING
-    PROBLEMS: ClassVar = (Kind.ADDRESS_ON_BACKUP,)
+    PROBLEMS: ClassVar = (Kind.ADDRESS_ON_BACKUP, Kind.DRIFT_RETURNS)
     MOMENTARY: ClassVar = "Usually it is removed at once."
     CURE: ClassVar = (
         "Find the program that added it, for example a network manager or another VRRP daemon. If"
@@ -195,7 +193,6 @@ class VipNotServed(Event, frozen=True):
     NAME: ClassVar = "vip_not_served"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.VIP_NOT_SERVED,)
-    CURE: ClassVar = "Follow the instruction in `hint`."
     instance: Annotated[str, "name of the instance"]
     reason: Annotated[str, "what passes on this machine, and what happens at the VIP"]
     hint: Annotated[str, "what to do"]
@@ -208,7 +205,6 @@ class VipPortGone(Event, frozen=True):
     NAME: ClassVar = "vip_port_gone"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.VIP_PORT_GONE,)
-    CURE: ClassVar = "Start that program, and track it. If it is meant to be off, reload."
     instance: Annotated[str, "name of the instance"]
     port: Annotated[str, "protocol and port"]
     address: Annotated[str, "the VIP"]

@@ -45,7 +45,6 @@ class VrrpFaultsChanged(Event, frozen=True):
     NAME: ClassVar = "vrrp_faults_changed"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.INSTANCE_FAULT, Kind.NO_MASTER, Kind.CHECK_CANNOT_RUN)
-    CURE: ClassVar = "Remove the causes in `faults`; the instance then leaves FAULT by itself."
     instance: Annotated[str, "name of the instance"]
     faults: Annotated[str, "all current reasons; `none`, as a notice, if there are none left"]
     replica: Annotated[bool | None, "true, as a notice, for a healthy replica"] = None
@@ -63,7 +62,6 @@ class VrrpPrimaries(Event, frozen=True):
     NAME: ClassVar = "vrrp_primaries"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.NO_PRIMARY, Kind.TWO_PRIMARIES, Kind.MASTER_UNKNOWN)
-    CURE: ClassVar = "Look at the roles with the database's own tool, and run `lvskeeper status`."
     instance: Annotated[str, "name of the instance"]
     primaries: Annotated[int, "0 or 2, as far as the adverts show; 1, as a notice, at the end"]
 
@@ -83,7 +81,6 @@ class VrrpImpaired(Event, frozen=True):
     NAME: ClassVar = "vrrp_impaired"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.INSTANCE_IMPAIRED, Kind.UNHEALTHY_MASTER, Kind.CHECK_CANNOT_RUN)
-    CURE: ClassVar = "Remove the causes in `impairments`; the normal priority then returns."
     instance: Annotated[str, "name of the instance"]
     impairments: Annotated[
         str, "all current impairments; `none`, as a notice, if there are none left"
@@ -155,10 +152,6 @@ class VrrpBfdMissing(Event, frozen=True):
     NAME: ClassVar = "vrrp_bfd_missing"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.FAST_FAILOVER_OFF,)
-    CURE: ClassVar = (
-        "Set `fast_failover` on the master too, and let UDP port 3784 through. "
-        "`lvskeeper status bfd` shows the session."
-    )
     instance: Annotated[str, "name of the instance"]
     master: Annotated[str, "address of the master"]
 
@@ -271,9 +264,6 @@ class VrrpOwnAddressReceived(Event, frozen=True):
     NAME: ClassVar = "vrrp_own_address_heard"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.OWN_ADVERTS_ARRIVE,)
-    CURE: ClassVar = (
-        "Find the machine with the same address, or the network loop that returns adverts."
-    )
     instance: Annotated[str, "name of the instance"]
 
 
@@ -287,9 +277,6 @@ class VrrpOwnerConflict(Event, frozen=True):
     NAME: ClassVar = "vrrp_owner_conflict"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.FILE_MISTAKE, Kind.TWO_MASTERS)
-    CURE: ClassVar = (
-        "Give one of the two routers a priority below 255: only one can own the addresses."
-    )
     instance: Annotated[str, "name of the instance"]
     rival: Annotated[str, "address of the other owner"]
 
@@ -357,7 +344,6 @@ class VrrpAdvertNoted(Event, frozen=True):
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.ADDRESSES_DIFFER,)
     MOMENTARY: ClassVar = "Other differences are advice: the election works."
-    CURE: ClassVar = "Configure the same addresses and interval for this instance on both routers."
     instance: Annotated[str, "name of the instance"]
     kind: Annotated[str, "the setting that differs"]
     detail: Annotated[str, "value of the peer and of this router"]
@@ -383,7 +369,6 @@ class VrrpSendFailed(Event, frozen=True):
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.ADVERTS_BLOCKED, Kind.INSTANCE_FAULT, Kind.INSTANCE_IMPAIRED)
     MOMENTARY: ClassVar = "A single lost advert does no harm."
-    CURE: ClassVar = "Follow the instruction in `hint`."
     instance: Annotated[str, "name of the instance"]
     reason: Annotated[str, "error of the kernel"]
     hint: Annotated[str, "what to do"]
@@ -396,7 +381,6 @@ class VrrpSocketFailed(Event, frozen=True):
     NAME: ClassVar = "vrrp_socket_failed"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.INSTANCE_FAULT,)
-    CURE: ClassVar = "Follow the instruction in `hint`."
     interface: Annotated[str, "the interface"]
     reason: Annotated[str, "error of the kernel"]
     hint: Annotated[str, "what to do"]
@@ -470,7 +454,6 @@ class TrackProblem(Event, frozen=True):
         Kind.CHECK_CANNOT_RUN,
     )
     MOMENTARY: ClassVar = "One slow run, or polling in place of watching, is no failure."
-    CURE: ClassVar = "Correct what `detail` names, for example a slow script or an unreadable file."
     track: Annotated[str, "kind and name of the tracked item"]
     detail: Annotated[str, "the problem"]
 
@@ -496,7 +479,6 @@ class DirectorSilent(Event, frozen=True):
     NAME: ClassVar = "director_silent"
     LEVEL: ClassVar = Level.ERROR
     PROBLEMS: ClassVar = (Kind.PROCESS_SILENT, Kind.INSTANCE_IMPAIRED)
-    CURE: ClassVar = "Look for a traceback or high load; `vrrp_director_timeout` sets the limit."
     silent: Annotated[str, "time since its last message"]
 
 

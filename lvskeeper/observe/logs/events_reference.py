@@ -15,7 +15,9 @@ it (`role`), and the fields below. Names and fields are stable. `lvskeeper run -
 the format, for example `console`, `json` or `keyvalue`.
 
 Each warning and error names the [kind of problem](../troubleshooting.md#each-kind-of-problem) that
-`lvskeeper status` lists while its cause lasts, or says why it leaves none.
+`lvskeeper status` lists while its cause lasts, or says why it leaves none. Unless an event has
+a step of its own, here or in its field `hint`, follow that of its kind. For a monitor,
+[`problem_began`](#problem_began) and [`problem_ended`](#problem_ended) are enough.
 
 This page is generated from `lvskeeper/observe/events/`.
 """
@@ -34,7 +36,7 @@ def _section(kind: type[Event]) -> str:
     if kind.CURE:
         lines += [f"**What to do:** {kind.CURE}", ""]
     if kind.PROBLEMS:
-        labels = " or ".join(f"`{problem.label}`" for problem in kind.PROBLEMS)
+        labels = " or ".join(f"`{problem.value}`" for problem in kind.PROBLEMS)
         lines += [f"**Problem while it lasts:** {labels}. {kind.MOMENTARY}".rstrip(), ""]
     elif kind.MOMENTARY:
         lines += [f"**No lasting problem:** {kind.MOMENTARY}", ""]

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from enum import Enum
+from math import inf
 from typing import Final, Protocol, TextIO, cast, final
 
 lazy from structlog.typing import EventDict, Processor, WrappedLogger
@@ -127,31 +128,36 @@ def make_emit(
     return emit
 
 
-def without_repeats(emit: Emit) -> Emit:
-    """Wrap *emit* so that an event that repeats is logged a few times, then only counted."""
-    repeats = Repeats()
-    timer: list[asyncio.TimerHandle] = []
+@final
+class WithoutRepeats:
+    """Passes events to *emit*; one that repeats is logged a few times, then only counted."""
 
-    def report_repeats() -> None:
-        timer.clear()
-        for event in repeats.summaries(time.monotonic()):
-            emit(event)
-        arm()
+    def __init__(self, emit: Emit) -> None:
+        self._emit: Final = emit
+        self._repeats: Final = Repeats()
+        self._timer: asyncio.TimerHandle | None = None
 
-    def arm() -> None:
-        if timer or repeats.deadline > sys.maxsize:
-            return
-        with contextlib.suppress(RuntimeError):
-            loop = asyncio.get_running_loop()
-            wait = max(0.0, repeats.deadline - time.monotonic())
-            timer.append(loop.call_later(wait, report_repeats))
+    def emit(self, event: Event) -> None:
+        """Log or count *event*."""
+        self._log(self._repeats.admit(event, time.monotonic()))
 
-    def emit_or_count(event: Event) -> None:
-        for summary in repeats.admit(event, time.monotonic()):
-            emit(summary)
-        arm()
+    def finish(self) -> None:
+        """Log what still waits."""
+        self._log(self._repeats.finish(time.monotonic()))
 
-    return emit_or_count
+    def _on_timer(self) -> None:
+        self._timer = None
+        self._log(self._repeats.due(time.monotonic()))
+
+    def _log(self, events: list[Event]) -> None:
+        for event in events:
+            self._emit(event)
+        deadline = self._repeats.deadline
+        if deadline < (self._timer.when() if self._timer else inf):
+            if self._timer is not None:
+                self._timer.cancel()
+            with contextlib.suppress(RuntimeError):  # without a loop, the next event does it
+                self._timer = asyncio.get_running_loop().call_at(deadline, self._on_timer)
 
 
 def _resolve(log_format: LogFormat, stream: Stream) -> LogFormat:

@@ -1,10 +1,14 @@
-"""Log an event that repeats a few times, then only count it. Callers pass the current time."""
+"""Log an event that repeats a few times, then only count it. Callers pass the current time.
+
+The last occurrence of each is logged after the count, and the events about one subject keep their
+order. So the last line about a subject has its true state.
+"""
 
 from collections import OrderedDict
 from math import inf
 from typing import Final, final
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from lvskeeper.observe.events.catalogue import RepeatsSuppressed
 from lvskeeper.observe.events.event import Event
@@ -13,8 +17,11 @@ from lvskeeper.units import format_duration
 MAX_LOGGED: Final = 5
 """How often the same event is logged in one window."""
 
-SUMMARY_DELAY: Final = 60.0
-"""Seconds from the first occurrence until the number of suppressed repeats is logged."""
+WINDOW: Final = 60.0
+"""Seconds from the first occurrence of an event. A count waits for at most as long."""
+
+CHANGE_DELAY: Final = 10.0
+"""Seconds that an event waits at most, if it differs from the last line about its subject."""
 
 MAX_KINDS: Final = 4096
 """Number of different events to count. Any further ones are always logged."""
@@ -27,12 +34,27 @@ MEASURES: Final = frozenset(
 )  # fmt: skip
 """Fields that differ each time. Events that differ only in these count as the same."""
 
+SUBJECTS: Final = "virtual_server", "real_server", "instance", "session"
+"""Fields that say what an event is about. All events without them have one subject."""
+
+type _Key = tuple[object, ...]
+
 
 @final
-class _Seen(Struct):
-    first: float
-    times: int
-    latest: Event
+class _Window(Struct):
+    began: float
+    subject: _Key
+    times: int = 0
+
+
+@final
+class _Waiting(Struct):
+    """The events about one subject since its last line."""
+
+    since: float
+    due: float = inf
+    events: dict[_Key, tuple[Event, int]] = field(default_factory=dict)
+    """The latest of each and their number, in the order of these latest ones."""
 
 
 @final
@@ -40,57 +62,72 @@ class Repeats:
     """Decides which events to log, and counts the others."""
 
     def __init__(self) -> None:
-        self._seen: OrderedDict[tuple[object, ...], _Seen] = OrderedDict()
+        self._windows: OrderedDict[_Key, _Window] = OrderedDict()
+        self._waiting: dict[_Key, _Waiting] = {}
+        self._last_line: dict[_Key, _Key] = {}
+        self.deadline = inf
+        """When to call :meth:`due` next."""
 
     def admit(self, event: Event, now: float) -> list[Event]:
         """Return the events to log now; *event* is not among them if it repeats too often."""
-        events = self.summaries(now)
-        key = _key(event)
-        seen = self._seen.get(key)
-        if seen is None:
-            if len(self._seen) < MAX_KINDS:
-                self._seen[key] = _Seen(now, 1, event)
+        events = self.due(now)
+        if event.IS_ALWAYS_LOGGED:
             return [*events, event]
-        seen.times += 1
-        seen.latest = event
-        return [*events, event] if seen.times <= MAX_LOGGED else events
+        self._end_windows(now)
+        key, subject = _key(event), tuple(getattr(event, name, None) for name in SUBJECTS)
+        waiting = self._waiting.setdefault(subject, _Waiting(now))
+        _, times = waiting.events.pop(key, (event, 0))
+        waiting.events[key] = event, times + 1
+        if self._count(key, subject, now) <= MAX_LOGGED:
+            return [*events, *self._release(subject, now)]
+        delay = WINDOW if key == self._last_line.get(subject) else CHANGE_DELAY
+        waiting.due = min(waiting.due, now + delay)
+        self.deadline = min(self.deadline, waiting.due)
+        return events
 
-    def summaries(self, now: float) -> list[Event]:
-        """Return a summary event for each window that has ended with suppressed repeats."""
-        events: list[Event] = []
-        # Sorted by the time of the first occurrence
-        while self._seen:
-            key, seen = next(iter(self._seen.items()))
-            if now - seen.first < SUMMARY_DELAY:
-                break
-            del self._seen[key]
-            events += _summary(seen, now)
+    def due(self, now: float) -> list[Event]:
+        """Return the counts and the events that have waited long enough."""
+        if now < self.deadline:
+            return []
+        subjects = [subject for subject, waiting in self._waiting.items() if waiting.due <= now]
+        events = [event for subject in subjects for event in self._release(subject, now)]
+        self.deadline = min((waiting.due for waiting in self._waiting.values()), default=inf)
         return events
 
     def finish(self, now: float) -> list[Event]:
-        """End all windows, and return their summary events."""
-        events = [event for seen in self._seen.values() for event in _summary(seen, now)]
-        self._seen.clear()
-        return events
+        """Return all that waits."""
+        return [event for subject in [*self._waiting] for event in self._release(subject, now)]
 
-    @property
-    def deadline(self) -> float:
-        """When to call :meth:`summaries` next."""
-        return next(iter(self._seen.values())).first + SUMMARY_DELAY if self._seen else inf
+    def _count(self, key: _Key, subject: _Key, now: float) -> int:
+        if key not in self._windows and len(self._windows) >= MAX_KINDS:
+            return 1
+        window = self._windows.setdefault(key, _Window(now, subject))
+        window.times += 1
+        return window.times
+
+    def _end_windows(self, now: float) -> None:
+        while self._windows and now - next(iter(self._windows.values())).began >= WINDOW:
+            key, window = self._windows.popitem(last=False)
+            if self._last_line.get(window.subject) == key:
+                del self._last_line[window.subject]
+
+    def _release(self, subject: _Key, now: float) -> list[Event]:
+        waiting = self._waiting.pop(subject)
+        self._last_line.pop(subject, None)
+        if (last := next(reversed(waiting.events))) in self._windows:
+            self._last_line[subject] = last
+        found = waiting.events.values()
+        counts = [_count_of(event, n - 1, now - waiting.since) for event, n in found if n > 1]
+        return [*counts, *(event for event, _ in found)]
 
 
-def _summary(seen: _Seen, now: float) -> list[Event]:
-    suppressed = seen.times - MAX_LOGGED
-    if suppressed <= 0:
-        return []
-    latest = seen.latest
+def _count_of(latest: Event, suppressed: int, seconds: float) -> RepeatsSuppressed:
     names = (name for name in latest.__struct_fields__ if name not in latest.PRIVATE)
     values = (str(getattr(latest, name)) for name in names)
     words = ", ".join(value for value in values if value not in {"", "None"})
-    duration = format_duration(now - seen.first)
-    return [RepeatsSuppressed(seen.latest.NAME, suppressed, duration, words)]
+    return RepeatsSuppressed(latest.NAME, suppressed, format_duration(seconds), words)
 
 
-def _key(event: Event) -> tuple[object, ...]:
+def _key(event: Event) -> _Key:
     fields = event.__struct_fields__
     return (event.NAME, *(getattr(event, name) for name in fields if name not in MEASURES))

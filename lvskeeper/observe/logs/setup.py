@@ -8,7 +8,7 @@ from msgspec import Struct
 
 from lvskeeper.observe.events.event import Event, Level
 from lvskeeper.observe.logs.nonblocking_stream import RoleStream
-from lvskeeper.observe.logs.render import Compat, Emit, LogFormat, make_emit, without_repeats
+from lvskeeper.observe.logs.render import Compat, Emit, LogFormat, WithoutRepeats, make_emit
 from lvskeeper.observe.logs.syslog import SyslogStream
 
 STANDARD_ERROR: Final = 2
@@ -48,21 +48,13 @@ class Log:
         if settings.syslog >= 0:
             syslog = SyslogStream(settings.syslog, f"lvskeeper-{role}")
             self._emits.append(make_emit(role, LogFormat.SYSLOG, level, syslog, compat))
-        # At debug level, log every repeat
-        self.emit: Final = self._to_all if level is Level.DEBUG else without_repeats(self._to_all)
-        """Logs an event."""
-
-    def write(self, text: str) -> int:
-        """Write *text* unchanged to standard error and the file, to report a rejected file."""
-        for stream in self.streams:
-            stream.write(text)
-        return len(text)
-
-    def flush(self) -> None:
-        """Do nothing: :meth:`write` has already written what it could."""
+        self._filter: Final = WithoutRepeats(self._to_all)
+        self.emit: Final = self._to_all if level is Level.DEBUG else self._filter.emit
+        """Logs an event; at debug level, also each repeat."""
 
     def finish(self, timeout: float) -> None:
         """Write buffered lines, for at most *timeout* seconds, and close the streams."""
+        self._filter.finish()
         deadline = time.monotonic() + timeout
         for stream in self.streams:
             while stream.waiting and (left := deadline - time.monotonic()) > 0:

@@ -14,7 +14,7 @@ from lvskeeper.observe.problem_kinds import Cost, ProblemKind
 def _unnamed(*, is_harmless: bool) -> str:
     """Return the problems whose kinds have no alert of their own."""
     kinds = (
-        kind.label
+        kind.value
         for kind in ProblemKind
         if not kind.alert and (kind.cost is Cost.NONE) is is_harmless
     )
@@ -60,7 +60,7 @@ ALERTS: Final = (
         f'max by ({_PAIR}, kind, subject) (lvskeeper_problems{{cost="{Cost.OUTAGE.value}"}}) or '
         # In a cluster, a node without real servers sends its clients to the others.
         f"(count by ({_PAIR}, kind, subject) "
-        f'(lvskeeper_problems{{kind="{ProblemKind.SERVICE_DOWN.label}"}}) == on ({_PAIR}) '
+        f'(lvskeeper_problems{{kind="{ProblemKind.SERVICE_DOWN.value}"}}) == on ({_PAIR}) '
         f"group_left count by ({_PAIR}) (lvskeeper_info))", "30s", "critical",
         "Clients of {{ $labels.subject }} are not served ({{ $labels.kind }}).",
         "Run `lvskeeper status` on the master: it begins with the cause and the next step.",
@@ -75,7 +75,7 @@ ALERTS: Final = (
     Alert(
         "LvskeeperProblem",
         f"{_unnamed(is_harmless=False)} unless "
-        f'(lvskeeper_problems{{kind="{ProblemKind.PEER_SILENT.label}"}} '
+        f'(lvskeeper_problems{{kind="{ProblemKind.PEER_SILENT.value}"}} '
         f"and on ({_PAIR}) {_REBOOTING})", "2m", "warning",
         "A director has a problem: {{ $labels.kind }}.",
         "Run `lvskeeper status` there: it begins with the cause and the next step.",
@@ -233,7 +233,7 @@ ALERTS: Final = (
         "Run `lvskeeper explain rs NAME` to see which check fails, and why.",
     ),
     Alert(
-        "LvskeeperNoSpare", f'lvskeeper_problems{{kind="{ProblemKind.NO_SPARE.label}"}}', "15m",
+        "LvskeeperNoSpare", f'lvskeeper_problems{{kind="{ProblemKind.NO_SPARE.value}"}}', "15m",
         "warning", "Virtual server {{ $labels.subject }} has no spare real server.",
         "Finish the maintenance; `lvskeeper status overrides` shows who has begun it.",
     ),

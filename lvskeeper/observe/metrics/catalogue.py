@@ -11,6 +11,7 @@ from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, single
 from lvskeeper.observe.metrics.problems import PROBLEM_METRICS
 from lvskeeper.observe.metrics.services import SERVICE_METRICS
 from lvskeeper.observe.metrics.vrrp import VRRP_METRICS
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.snapshot import RoleView
 
 ROLES: Final = ("director", "router", "bfd")
@@ -79,7 +80,7 @@ DAEMON_METRICS: Final = (
         "the IPVS table. `lvskeeper status` lists them.",
         (),
         lambda facts: single(
-            sum(not (refusal.keyword or refusal.of_file) for refusal in facts.snapshot.refusals)
+            sum(found.kind is ProblemKind.KERNEL_REFUSES for found in facts.snapshot.problems)
         ),
     ),
     Metric(

@@ -6,13 +6,12 @@ from typing import Final
 
 from lvskeeper.observe.metrics.metric import Facts, Metric, Sample
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.status.problem_list import list_problems
 
 
 def _problems(facts: Facts) -> Iterable[Sample]:
     found = Counter(
-        (problem.kind.label, problem.subject, problem.cost.value)
-        for problem in list_problems(facts.snapshot)
+        (problem.kind.value, problem.subject, problem.cost.value)
+        for problem in facts.snapshot.problems
     )
     return ((labels, float(number)) for labels, number in found.items())
 
@@ -22,7 +21,7 @@ PROBLEM_METRICS: Final = (
         "lvskeeper_problems",
         "The problems that `lvskeeper status` lists; absent while there is none. `cost` is outage "
         "(clients come to this director and are not served), risk or none. `kind` is one of "
-        f"{', '.join(kind.label for kind in ProblemKind)}.",
+        f"{', '.join(kind.value for kind in ProblemKind)}.",
         ("kind", "subject", "cost"),
         _problems,
     ),

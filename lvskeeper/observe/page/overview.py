@@ -4,9 +4,9 @@ from collections.abc import Sequence
 from xml.etree.ElementTree import Element
 
 from lvskeeper.observe.page.markup import state, tag
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.status.handover_text import handover_lines
 from lvskeeper.observe.status.peers import NOT_JOINED, peer_roles, unknown_backups
-from lvskeeper.observe.status.problem_list import ProblemEntry
 from lvskeeper.observe.status.problem_text import MAX_PROBLEMS
 from lvskeeper.observe.status.text_nodes import difference_lines, node_text
 from lvskeeper.observe.status.text_table import format_age, in_words
@@ -62,7 +62,7 @@ def _role(role: str, instances: list[InstanceView], *, since: bool = False) -> E
     return tag("p", state(role), text)
 
 
-def problem_section(problems: Sequence[ProblemEntry], host: str) -> Element:
+def problem_section(problems: Sequence[Problem], host: str) -> Element:
     """Return the list of the problems on the director *host*."""
     items = [_item(problem) for problem in problems[:MAX_PROBLEMS]]
     if (more := len(problems) - MAX_PROBLEMS) > 0:
@@ -71,10 +71,10 @@ def problem_section(problems: Sequence[ProblemEntry], host: str) -> Element:
     return tag("section", *listed, id="problems")
 
 
-def _item(problem: ProblemEntry) -> Element:
+def _item(problem: Problem) -> Element:
     """Return what is wrong and since when, then its cause, its cost and the next step."""
     lasted = None if problem.lasted is None else tag("small", f" for {format_age(problem.lasted)}")
-    lines = (problem.cause, problem.effect, f"Next step: {problem.step}")
+    lines = (problem.cause, problem.effect, f"Next step: {problem.remedy}")
     return tag(
         "li", tag("strong", problem.text), lasted, *(_with_code(text) for text in lines if text)
     )

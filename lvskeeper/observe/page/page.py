@@ -10,7 +10,6 @@ from lvskeeper.observe.page.markup import document, table, tag
 from lvskeeper.observe.page.overview import directors, problem_section
 from lvskeeper.observe.page.services import MAX_SHOWN, Choice, services
 from lvskeeper.observe.status import text
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import is_bad, verdict
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_resources import resource_section
@@ -25,7 +24,7 @@ BAD_COUNTERS: Final = frozenset({"MISSING", "NO CONNTRACK"})
 
 def render_page(snapshot: Snapshot, history: History, choice: Choice) -> bytes:
     """Return the page of *snapshot*."""
-    daemon, problems = snapshot.daemon, list_problems(snapshot)
+    daemon, problems = snapshot.daemon, snapshot.problems
     virtuals = snapshot.director.virtual_servers if snapshot.director else ()
     facts = f"lvskeeper {daemon.version}, up {format_age(daemon.age)}, {daemon.file}"
     if daemon.dry_run:

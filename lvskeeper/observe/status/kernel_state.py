@@ -1,83 +1,59 @@
-"""Add the kernel's state to a snapshot: addresses on interfaces and traffic of real servers.
+"""Add the kernel's state to the views: addresses on interfaces and traffic of real servers.
 
-The roles report what they configured. These values come from the kernel itself; contradictions
-between both are reported to the operator.
+The roles report what they configured. These values come from the kernel itself.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Final, NamedTuple, final
+from typing import Final
 
-from msgspec import Struct
 from msgspec.structs import astuple, replace
 
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import ServerView, TrafficView, VirtualView
-from lvskeeper.observe.views.router import InstanceView
-from lvskeeper.observe.views.snapshot import Snapshot
+from lvskeeper.observe.views.director import IpvsProcessView, ServerView, TrafficView, VirtualView
+from lvskeeper.observe.views.router import InstanceView, RouterView
 
-KERNEL_UPDATE_TIMEOUT: Final = 1.0
-"""Seconds in a state after which the kernel must agree with it."""
 LOCAL_ROUTE: Final = "local route"
 """Shown instead of an interface if a route assigns a whole network to this machine."""
 
+type Devices = Mapping[str, str]
+"""Interfaces by address; addresses of other machines are absent."""
 type Traffic = Mapping[str, Mapping[str, TrafficView]]
 """Traffic by the name of the service and the name of the real server."""
 
 
-@final
-class KernelState(Struct, frozen=True):
-    """State read from the kernel. ``None``: it could not be read."""
+def router_with_devices(
+    router: RouterView, devices: Devices, dummies: frozenset[str] = frozenset()
+) -> RouterView:
+    """Return *router* with the places of its addresses; *dummies* are connected to no network."""
 
-    devices: Mapping[str, str] | None = None
-    """Interfaces by address, for virtual servers; addresses of other machines are absent."""
-    vrrp_devices: Mapping[str, str] | None = None
-    """Interfaces by address, for VRRP instances; separate, as IPVS may have its own namespace."""
-    traffic: Traffic | None = None
-    dummy_devices: frozenset[str] = frozenset()
-    """The interfaces of VRRP's namespace that are connected to no network."""
+    def placed(instance: InstanceView) -> InstanceView:
+        own = _own(instance.addresses, devices)
+        names = {name for where in own.values() for name in where.split(", ")}
+        return replace(instance, devices=own, dummy_devices=tuple(sorted(names & dummies)))
 
-
-def addresses_of(snapshot: Snapshot) -> frozenset[str]:
-    """Return the addresses of all virtual servers and VRRP instances."""
-    views: list[VirtualView | InstanceView] = [
-        *(snapshot.director.virtual_servers if snapshot.director else ()),
-        *(snapshot.router.instances if snapshot.router else ()),
-    ]
-    return frozenset(address for view in views for address in view.addresses)
+    return replace(router, instances=tuple(map(placed, router.instances)))
 
 
-def with_kernel(snapshot: Snapshot, kernel: KernelState) -> Snapshot:
-    """Return *snapshot* with the addresses and traffic of the *kernel* added."""
-    director, router = snapshot.director, snapshot.router
-    if director is not None:
-        virtual_servers = tuple(_virtual(virtual, kernel) for virtual in director.virtual_servers)
-        director = replace(director, virtual_servers=virtual_servers)
-    if router is not None:
-        instances = tuple(_instance(instance, kernel) for instance in router.instances)
-        router = replace(router, instances=instances)
-    made = replace(snapshot, director=director, router=router)
-    return replace(made, mismatches=tuple(_mismatches(made)))
+def director_with_devices(director: IpvsProcessView, devices: Devices) -> IpvsProcessView:
+    """Return *director* with the places of its addresses."""
+    virtuals = (replace(v, devices=_own(v.addresses, devices)) for v in director.virtual_servers)
+    return replace(director, virtual_servers=tuple(virtuals))
 
 
-def _devices(addresses: tuple[str, ...], known: Mapping[str, str] | None) -> dict[str, str] | None:
-    if known is None:
-        return None
-    return {address: known[address] for address in addresses if address in known}
+def with_traffic(director: IpvsProcessView, traffic: Traffic) -> IpvsProcessView:
+    """Return *director* with the counters of those services that *traffic* has."""
+
+    def counted(virtual: VirtualView) -> VirtualView:
+        if not (tables := [traffic[name] for name in virtual.services if name in traffic]):
+            return virtual
+        servers = (replace(server, traffic=_traffic(server, tables)) for server in virtual.servers)
+        return replace(virtual, servers=tuple(servers))
+
+    return replace(director, virtual_servers=tuple(map(counted, director.virtual_servers)))
 
 
-def _instance(instance: InstanceView, kernel: KernelState) -> InstanceView:
-    devices = _devices(instance.addresses, kernel.vrrp_devices)
-    names = {name for where in (devices or {}).values() for name in where.split(", ")}
-    dummies = tuple(sorted(names & kernel.dummy_devices))
-    return replace(instance, devices=devices, dummy_devices=dummies)
-
-
-def _virtual(virtual: VirtualView, kernel: KernelState) -> VirtualView:
-    servers = virtual.servers
-    if kernel.traffic is not None:
-        tables = [kernel.traffic[name] for name in virtual.services if name in kernel.traffic]
-        servers = tuple(replace(server, traffic=_traffic(server, tables)) for server in servers)
-    return replace(virtual, servers=servers, devices=_devices(virtual.addresses, kernel.devices))
+def _own(addresses: tuple[str, ...], devices: Devices) -> dict[str, str]:
+    return {address: devices[address] for address in addresses if address in devices}
 
 
 def _traffic(server: ServerView, tables: list[Mapping[str, TrafficView]]) -> TrafficView | None:
@@ -86,71 +62,6 @@ def _traffic(server: ServerView, tables: list[Mapping[str, TrafficView]]) -> Tra
     if len(found) < 2:
         return found[0] if found else None
     return TrafficView(*map(sum, zip(*map(astuple, found), strict=True)))
-
-
-class Misplaced(NamedTuple):
-    """Addresses that the kernel lacks, or has on a backup."""
-
-    names: tuple[str, ...]
-    """The VRRP instance, or the virtual servers."""
-    is_missing: bool
-    text: str
-
-
-def _mismatches(snapshot: Snapshot) -> Iterator[str]:
-    yield from (found.text for found in misplaced_addresses(snapshot))
-    if snapshot.director:
-        yield from (rule.problem for rule in snapshot.director.blocking)
-
-
-def misplaced_addresses(snapshot: Snapshot) -> Iterator[Misplaced]:
-    """Yield where the kernel's addresses contradict the roles."""
-    instances = snapshot.router.instances if snapshot.router else ()
-    for instance in instances:
-        if instance.devices is not None and (instance.for_seconds or 0.0) >= KERNEL_UPDATE_TIMEOUT:
-            for text in _of_instance(instance, instance.devices):
-                yield Misplaced((instance.name,), instance.held, text)
-    managed = {address for instance in instances for address in instance.addresses}
-    away: dict[str, tuple[str, ...]] = {}
-    director = snapshot.director
-    if director:
-        for virtual in director.virtual_servers:
-            if virtual.announce and director.handover:
-                continue
-            others = tuple(
-                address for address in missing_addresses(virtual) if address not in managed
-            )
-            # Without a quorum, vip_bind_dev removes the address. With ha_suspend, a peer may
-            # have it.
-            if others and virtual.quorum and not virtual.suspends:
-                away[virtual.name] = others
-    if away:
-        addresses = dict.fromkeys(address for others in away.values() for address in others)
-        text = (
-            f"clients cannot reach {in_words(list(away))}: this machine does not have "
-            f"{in_words(list(addresses))}, and no VRRP instance adds it"
-        )
-        yield Misplaced(tuple(away), is_missing=True, text=text)
-
-
-def _of_instance(instance: InstanceView, devices: Mapping[str, str]) -> Iterator[str]:
-    who = f"VRRP instance {instance.name} is {instance.state}"
-    if instance.held:
-        if missing := [address for address in instance.addresses if address not in devices]:
-            yield f"{who}, but the kernel does not have {in_words(missing)}"
-        return
-    # Real servers have the address on lo, and the nodes of k0s on a dummy device.
-    quiet = _QUIET | (set(instance.dummy_devices) - set(instance.interfaces))
-    found = [
-        f"{address} on {where}"
-        for address, where in devices.items()
-        if not quiet.issuperset(where.split(", "))
-    ]
-    if found:
-        yield f"{who}, but the kernel has {in_words(found)}: two directors may respond to clients"
-
-
-_QUIET: Final = frozenset({"lo", LOCAL_ROUTE})
 
 
 def placed_addresses(view: VirtualView | InstanceView) -> Iterator[tuple[str, str]]:

@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterator
 from typing import Final
 
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.served import served_instances
 from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.snapshot import Snapshot
@@ -15,10 +14,10 @@ HANDED_OVER: Final = "handed_over"
 
 def obstacles(snapshot: Snapshot, ignored: Collection[str] = ()) -> Iterator[str]:
     """Yield why the director is not ready, apart from the *ignored* kinds of problems."""
-    for problem in list_problems(snapshot):
+    for problem in snapshot.problems:
         kind = problem.kind
-        if kind.stops_ready and not (problem.is_ordered or kind.label in ignored):
-            yield f"{': '.join(filter(None, (problem.text, problem.cause)))} [{kind.label}]"
+        if kind.stops_ready and not (problem.is_ordered or kind.value in ignored):
+            yield f"{problem.sentence} [{kind.value}]"
     router, director = snapshot.router, snapshot.director
     instances = router.instances if router else ()
     virtuals = director.virtual_servers if director else ()
@@ -43,5 +42,5 @@ def _of_start(director: IpvsProcessView, ignored: Collection[str]) -> Iterator[s
         if not virtual.suspends and any(check.state == "unknown" for check in checks):
             yield f"the first checks of {virtual.name} have no result yet"
     sync = director.state_sync
-    if sync and sync.keeps is None and Kind.SYNC_CUTS.label not in ignored:
-        yield f"state_sync has not caught up with the peer yet [{Kind.SYNC_CUTS.label}]"
+    if sync and sync.keeps is None and Kind.SYNC_CUTS.value not in ignored:
+        yield f"state_sync has not caught up with the peer yet [{Kind.SYNC_CUTS.value}]"

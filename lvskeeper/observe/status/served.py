@@ -8,7 +8,7 @@ import msgspec
 
 from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 from lvskeeper.observe.views.snapshot import ServedChange
 
@@ -55,7 +55,7 @@ class ServedView(msgspec.Struct, frozen=True):
     served: tuple[Served, ...] = ()
     refused: tuple[str, ...] = ()
     """Refused changes of the IPVS table."""
-    refusals: tuple[ProblemView, ...] = ()
+    refusals: tuple[Problem, ...] = ()
 
 
 def served_instances(view: RouterView) -> list[Served]:

@@ -13,7 +13,6 @@ from lvskeeper.observe.status.kernel_state import missing_addresses
 from lvskeeper.observe.status.notes import note_lines
 from lvskeeper.observe.status.override_text import silence_in_words, state_of
 from lvskeeper.observe.status.peers import peer_lines
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import problem_lines, verdict
 from lvskeeper.observe.status.state_age import server_age, virtual_age
 from lvskeeper.observe.status.text_access import denial_table, refused_table
@@ -74,7 +73,7 @@ def _has_override(virtual: VirtualView) -> bool:
 
 def render_head(snapshot: Snapshot, now: float, *, wide: bool = False) -> str:
     """Return the first lines: the verdict, the problems, and what operators have ordered."""
-    daemon, problems = snapshot.daemon, list_problems(snapshot)
+    daemon, problems = snapshot.daemon, snapshot.problems
     delay = max(0.0, now - daemon.taken)
     lines = [f"{daemon.host or 'lvskeeper'}: {verdict(snapshot, problems)}"]
     lines += problem_lines(problems, delay)

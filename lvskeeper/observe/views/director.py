@@ -12,71 +12,11 @@ from msgspec import Struct
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.causes import Diagnosis
-from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.views.access import AccessView
 
 STALE_TIMEOUT: Final = 5.0
 """Seconds after which a view counts as outdated."""
-LIPS: Final = "LIPs"
-_KEYWORDS: Final = {
-    ProblemKind.SILENT_LINK: "silent link",
-    ProblemKind.ADVERTS_MISSING: "adverts",
-    ProblemKind.NOTIFY_FAILED: "notify",
-    ProblemKind.LIPS_REFUSED: LIPS,
-    ProblemKind.CONNTRACK_SMALL: "conntrack",
-    ProblemKind.ADVERTS_REJECTED: "rejected adverts",
-    ProblemKind.ADVERTS_BLOCKED: "blocked adverts",
-    ProblemKind.CHECK_CANNOT_RUN: "vrrp_check",
-    ProblemKind.FIFO_FAILS: "notify FIFO",
-    ProblemKind.PROXY_MISMATCH: "PROXY header",
-    ProblemKind.CERTIFICATE_EXPIRES: "expiry_warning",
-    ProblemKind.TABLE_FULL: "full table",
-}
-"""The :attr:`ProblemView.keyword` of some kinds, which is their heading."""
-
-
-@final
-class ProblemView(Struct, frozen=True):
-    """A problem that a process of the daemon knows. Make it with :meth:`of`."""
-
-    text: str
-    """What is missing, and why."""
-    hint: str = ""
-    part: str = ""
-    """The instance, virtual address, group of LIPs or real server that lacks it; empty: any."""
-    of_file: bool = False
-    """Whether a file causes the problem, rather than the kernel."""
-    keyword: str = ""
-    """The keyword or the subject that does not work, although the kernel has refused nothing."""
-    kind: str = ""
-    """The label of its kind."""
-
-    @classmethod
-    def of(
-        cls, kind: ProblemKind, text: str, hint: str = "", part: str = "", *, keyword: str = ""
-    ) -> ProblemView:
-        """Return a problem of *kind*."""
-        of_file = kind is ProblemKind.FILE_UNUSABLE
-        return cls(text, hint, part, of_file, keyword or _KEYWORDS.get(kind, ""), kind.label)
-
-    @property
-    def known_kind(self) -> ProblemKind:
-        """Its kind, or the nearest one if a later version has made it."""
-        if kind := ProblemKind.__members__.get(self.kind.upper()):
-            return kind
-        if self.keyword:
-            return ProblemKind.FEATURE_FAILS
-        return ProblemKind.FILE_UNUSABLE if self.of_file else ProblemKind.KERNEL_REFUSES
-
-    @property
-    def heading(self) -> str:
-        """The prefix of this problem in a list of problems."""
-        if self.keyword:
-            return f"{self.keyword}:"
-        return "files:" if self.of_file else "the kernel refuses:"
-
-    def __str__(self) -> str:
-        return f"{self.text} ({self.hint})" if self.hint else self.text
 
 
 @final
@@ -555,7 +495,7 @@ class IpvsProcessView(Struct, frozen=True):
     """Present while ``lvskeeper handover`` has withdrawn all announced addresses."""
     blocking: tuple[BlockingRule, ...] = ()
     """Rules of firewalls on this machine that stop all clients of a service."""
-    refusals: tuple[ProblemView, ...] = ()
+    refusals: tuple[Problem, ...] = ()
     """What the IPVS process has failed to set up, besides :attr:`VirtualView.refused`."""
     access: AccessView | None = None
     """``None`` without access rules and orders of ``lvskeeper deny``."""

@@ -8,15 +8,15 @@ from typing import Any, Final
 from msgspec import NODEFAULT, Struct, inspect
 from msgspec.structs import replace
 
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.views.director import CheckView
 from lvskeeper.observe.views.router import ResourceView, TrackView
 from lvskeeper.observe.views.snapshot import Snapshot
 
 SHOWN: Final = {
-    "Snapshot": "daemon director router problems mismatches bfd cluster web_problem web_refused "
-    "peers_blocked",
+    "Snapshot": "daemon director router problems mismatches bfd cluster web_refused",
     "DaemonView": "taken time version pid age file generation applied_age unconfirmed last_reload "
-    "roles dry_run host reload_result reload_age snmp_problem mistakes state_problem refusals",
+    "roles dry_run host reload_result reload_age",
     "RoleView": "name pid age beat_age needed deaths",
     "IpvsProcessView": "taken dialect virtual_servers pools conntrack_entries conntrack_limit "
     "syn_cookies toa proxy_headers fast_path repairs reset_clients refusal_checks probes "
@@ -44,7 +44,6 @@ SHOWN: Final = {
     "received lost refused errors overruns ipvs copy_after too_young needs_conntrackd",
     "HandoverView": "age by reason",
     "BlockingRule": "program chain rule effect services command adverts_of",
-    "ProblemView": "text hint part of_file keyword kind",
     "AccessView": "refused denials",
     "RefusedView": "virtual_server rules packets busiest last_age wave_age",
     "DenialView": "network age seconds_left by reason",
@@ -66,7 +65,8 @@ SHOWN: Final = {
     "lost rejected",
     "GroupView": "name state members",
     "LinkView": "interface works silent_peers answer_age",
-    "Problem": "code message hint role",
+    "Problem": "kind text subject cause lasted cost effect remedy command affects is_ordered role "
+    "of_file",
     "BfdView": "taken sessions dropped",
     "BfdSessionView": "name neighbour source interface purpose multihop state for_seconds reason "
     "flaps interval detection multiplier remote_state age received",
@@ -135,6 +135,8 @@ def _of_struct(kind: inspect.StructType) -> _Filter | None:
             changed |= {name: _plain(getattr(view, name), view) for name in ("detail", "reason")}
         elif isinstance(view, TrackView | ResourceView):
             changed["failure"] = _QUERY.sub("", view.failure)
+        elif isinstance(view, Problem):
+            changed["cause"] = _QUERY.sub("", view.plain_cause)
         return replace(view, **hidden, **changed)
 
     return apply if hidden or inner else None

@@ -6,7 +6,8 @@ from msgspec import Struct
 
 from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.core.vrrp.tracking.priority import TrackKind
-from lvskeeper.observe.views.director import HandoverView, ProblemView
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.views.director import HandoverView
 
 REPLICA: Final = "REPLICA"
 """In texts, this replaces the state FAULT of a healthy replica."""
@@ -271,6 +272,14 @@ class GroupView(Struct, frozen=True):
 
 
 @final
+class Holder(Struct, frozen=True):
+    """The addresses of an instance, and whether this director must have them now."""
+
+    addresses: tuple[str, ...]
+    held: bool
+
+
+@final
 class RouterView(Struct, frozen=True):
     """State of the router role."""
 
@@ -279,11 +288,16 @@ class RouterView(Struct, frozen=True):
     instances: tuple[InstanceView, ...] = ()
     groups: tuple[GroupView, ...] = ()
     director_silent: bool = False
-    refusals: tuple[ProblemView, ...] = ()
+    refusals: tuple[Problem, ...] = ()
     """The router's changes that the kernel refuses, and what is silent."""
     links: tuple[LinkView, ...] = ()
     refused_tuning: tuple[str, ...] = ()
     """The settings for the process that the kernel has refused, such as its priority."""
+
+    @property
+    def holders(self) -> tuple[Holder, ...]:
+        """What tells whether the clients of a virtual server come to this director."""
+        return tuple(Holder(instance.addresses, instance.held) for instance in self.instances)
 
 
 @final

@@ -10,8 +10,8 @@ from typing import Final, final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.core.firewall.blocking_rule import BlockingRule
-from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.nodes import ClusterSummary
 from lvskeeper.observe.views.router import BfdView, RouterView
 
@@ -71,32 +71,24 @@ class DaemonView(msgspec.Struct, frozen=True):
     """One of :data:`RELOAD_RESULTS`; empty before the first reload."""
     reload_age: float | None = None
     """Seconds since the last reload ended."""
-    snmp_problem: str = ""
-    """Why snmpd gets no answers from the SNMP process."""
-    mistakes: tuple[ProblemView, ...] = ()
-    """Warnings about the running configuration that stop clients or a fail-over."""
     warnings: tuple[str, ...] = ()
-    """The first of its other warnings."""
-    state_problem: str = ""
-    """Why the state directory cannot be written."""
+    """The first warnings about the running configuration that are no problems."""
     mail_failure: str = ""
     """Why the last mail alert could not be sent."""
-    refusals: tuple[ProblemView, ...] = ()
-    """The problems that the supervisor and its helper processes have found."""
     python_home: str = ""
     """The folder of its Python; each build of a package has its own."""
+    lists_problems: bool = False
+    """False in 1.0.0, which goes on running after an upgrade until it is restarted."""
 
 
 @final
-class Problem(msgspec.Struct, frozen=True):
-    """Why a request or a part of it failed."""
+class ErrorView(msgspec.Struct, frozen=True):
+    """Why a request failed."""
 
     code: str
     """One of :data:`CODES`."""
     message: str
     hint: str = ""
-    role: str = ""
-    """The role that did not respond; empty if the problem is not about a role."""
 
 
 @final
@@ -220,21 +212,29 @@ CODES: Final = {
     "unavailable": 503,
     "timed_out": 504,
 }
-"""The codes of problems, and the HTTP status for each."""
+"""The codes of errors, and the HTTP status for each."""
 
 
 @final
 class Failure(msgspec.Struct, frozen=True):
     """Body of an error response."""
 
-    error: Problem
+    error: ErrorView
+
+
+@final
+class ProblemsView(msgspec.Struct, frozen=True):
+    """``/v1/problems``: all that is wrong, the worst first."""
+
+    host: str
+    problems: tuple[Problem, ...]
 
 
 @final
 class Snapshot(msgspec.Struct, frozen=True):
-    """``/v1/snapshot``: the whole state. A role that did not respond is listed as a problem.
+    """``/v1/snapshot``: the whole state.
 
-    With problems, the HTTP status is that of the first one; the response still has the other parts.
+    If a role did not respond, the HTTP status says so; the response still has the other parts.
     """
 
     daemon: DaemonView
@@ -242,25 +242,19 @@ class Snapshot(msgspec.Struct, frozen=True):
     router: RouterView | None
     """``None`` if the role has nothing to do, or did not respond."""
     problems: tuple[Problem, ...] = ()
+    """All that is wrong, the worst first; in a part of the state, only the silent roles."""
     mismatches: tuple[str, ...] = ()
-    """Contradictions between the kernel and the roles, one sentence each."""
+    """The problems that are contradictions between the kernel and the roles, a sentence each."""
     bfd: BfdView | None = None
     cluster: ClusterSummary | None = None
     """``None`` if the nodes do not ask one another, or have not done so yet."""
-    web_problem: str = ""
-    """Why the address of ``web_listen`` is not served as the file says."""
     web_refused: int = 0
     """Connections that ``web_listen`` has refused since the control process started."""
-    peers_blocked: tuple[BlockingRule, ...] = ()
-    """Rules of this machine that stop what the directors send each other."""
 
     @property
-    def refusals(self) -> tuple[ProblemView, ...]:
-        """The problems that the processes have found, except in the IPVS table."""
-        director = self.director.refusals if self.director else ()
-        others = tuple(found for found in self.daemon.refusals if found not in director)
-        router = self.router.refusals if self.router else ()
-        return director + router + others
+    def silent(self) -> tuple[Problem, ...]:
+        """The problems of the roles that did not respond."""
+        return tuple(problem for problem in self.problems if problem.role)
 
     def with_cluster(self, cluster: ClusterSummary | None) -> Snapshot:
         """Return it with *cluster*, which may know of a second master that sends no adverts."""

@@ -35,7 +35,7 @@ def judged(
         total = after
         now += 2.0
     now += wait
-    for doubt in list(judge.candidates(now)):
+    for doubt, _ in list(judge.candidates(now)):
         judge.on_clients(doubt, several=several)
     found = judge.poll(now).get("rs")
     return found.symptom if found else None

@@ -126,8 +126,8 @@ async def test_a_stuck_role_is_a_problem_and_never_an_old_answer(
         client = await opened(daemon)
         seen = await snapshot(client)
         assert seen.director is None
-        assert [(each.code, each.role) for each in seen.problems] == [("timed_out", "director")]
-        assert "did not answer within 0.2 s" in seen.problems[0].message
+        assert [(it.kind, it.role) for it in seen.problems] == [("process_silent", "director")]
+        assert "did not answer within 0.2 s" in seen.problems[0].text
         status, body = await asyncio.to_thread(client.exchange, "GET", "/snapshot")
         assert status == 504
         assert json.loads(body)["director"] is None
@@ -143,7 +143,8 @@ async def test_a_role_that_ends_meanwhile_is_a_problem(tmp_path: Path) -> None:
         client = await opened(daemon)
         seen = await snapshot(client)
         assert seen.director is None
-        assert [problem.code for problem in seen.problems] == ["unavailable"]
+        assert [problem.role for problem in seen.silent] == ["director"]
+        assert (await asyncio.to_thread(client.exchange, "GET", "/snapshot"))[0] == 503
 
 
 async def test_the_socket_is_for_root_alone_and_back_after_the_end_of_its_process(

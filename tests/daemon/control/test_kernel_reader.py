@@ -1,4 +1,4 @@
-"""What the control process adds to a snapshot: addresses of a real namespace, and counters."""
+"""What the daemon reads from the kernel for a snapshot: real addresses, and counters."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -21,6 +21,7 @@ from lvskeeper.core.ipvs.types import (
     ServiceKey,
 )
 from lvskeeper.daemon.control.kernel_reader import KernelReader
+from lvskeeper.daemon.runtime.address_places import devices_of
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.views.director import TrafficView
 from lvskeeper.observe.views.snapshot import Snapshot
@@ -54,13 +55,13 @@ async def seen(*, with_ipvs: bool = True) -> Snapshot:
     it = Incident()
     it.script("chk", well=True)
     it.wait(12)
-    it.devices = {}
+    it.devices, _ = devices_of([VIP, SECOND])
     ipvs = kernel() if with_ipvs else FakeIpvs(MAINLINE)
 
     def client() -> IpvsClient:
         return IpvsClient(ipvs.socket, load=lambda: None, sysctls=ipvs.sysctls)
 
-    body = msgspec.json.encode(await it.snapshot())
+    body = msgspec.json.encode(await it.snapshot(traffic={}))
     return await KernelReader(NO_FILES, client).complete(body)
 
 
@@ -78,9 +79,8 @@ async def test_addresses_are_where_the_kernel_has_them() -> None:
 
 async def test_virtual_servers_that_no_client_reaches_are_named_in_one_line() -> None:
     it = Incident(SITE[SITE.index("virtual_server ") :])
-    it.devices = {}
-    body = msgspec.json.encode(await it.snapshot())
-    snapshot = await KernelReader(NO_FILES).complete(body)
+    it.devices, _ = devices_of([VIP])
+    snapshot = await it.snapshot()
     (mismatch,) = snapshot.mismatches
     assert mismatch.startswith(
         f"clients cannot reach tcp {VIP}:80: this machine does not have {VIP},"

@@ -10,7 +10,6 @@ from support.vrrp.daemon_site import instance, site
 from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
-from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -64,17 +63,16 @@ def test_both_processes_report_half_a_renewal_and_use_the_whole(tmp_path):
             daemon.wait_for("tls_files_unusable", role=role, reason=reason)
         assert not daemon.events("real_server_down", "probe_broken", since=mark)
         now = snapshot(daemon)
-        assert now.daemon.refusals
-        assert now.daemon.refusals[0] in now.director.refusals
-        assert sum(reason in problem.text for problem in list_problems(now)) == 1
+        assert any(reason in problem.text for problem in now.director.refusals)
+        assert sum(reason in problem.text for problem in now.problems) == 1
         mark = daemon.events("tls_files_unusable")[-1].seen
         shutil.copy(other / "ca.pem", ca)
         for name in ("real_server_down", "track_changed"):
             assert "not accepted" in str(daemon.wait_for(name, since=mark).fields)
-        wait_until(lambda: not any(found.of_file for found in snapshot(daemon).refusals))
+        wait_until(lambda: not any(found.of_file for found in snapshot(daemon).problems))
         ca.write_text("")
         daemon.reload()  # now the check has no old files to keep
         unrun = "so instance one has priority"
-        wait_until(lambda: any(unrun in found.text for found in list_problems(snapshot(daemon))))
-        (problem,) = (found for found in list_problems(snapshot(daemon)) if "web" in found.text)
-        assert problem.kind.label == "check_cannot_run"
+        wait_until(lambda: any(unrun in found.text for found in snapshot(daemon).problems))
+        (problem,) = (found for found in snapshot(daemon).problems if "web" in found.text)
+        assert problem.kind.value == "check_cannot_run"

@@ -92,7 +92,7 @@ class Site:
         def is_known():
             assert self.query(name, "toa") == toa
             assert self.query(name, "proxy_protocol") == "timed out", "it must not reach the server"
-            named = {problem.keyword for problem in self.view().refusals if cause in problem.text}
+            named = {problem.subject for problem in self.view().refusals if cause in problem.text}
             return named >= {"proxy_protocol", *["toa"] * bool(toa)}
 
         assert any(is_known() for _ in range(3)), self.view().refusals

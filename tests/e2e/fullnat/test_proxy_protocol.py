@@ -39,7 +39,6 @@ from lvskeeper.lab.netns import Namespace, inside, set_sysctls
 from lvskeeper.lab.pair import VIP4
 from lvskeeper.lab.synced import SyncedPair
 from lvskeeper.lab.topology import VIPS4, VIPS6, Laboratory, Plan, real_server
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.probes.proxy_mismatch import UNEXPECTED, Mismatch, refuses_header
 from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import parse_address
@@ -308,8 +307,8 @@ def test_a_client_learns_at_once_that_it_is_refused(site: Site, vip: str) -> Non
 
 
 def mismatches(site: Site) -> list[str]:
-    problems = list_problems(Client(site.daemon.run_dir).snapshot())
-    return [found.subject for found in problems if found.kind.label == "proxy_mismatch"]
+    problems = Client(site.daemon.run_dir).snapshot().problems
+    return [found.subject for found in problems if found.kind.value == "proxy_mismatch"]
 
 
 def test_servers_that_disagree_are_named_and_plain_nat_needs_nothing_else(site: Site) -> None:

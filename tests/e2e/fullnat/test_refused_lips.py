@@ -52,7 +52,7 @@ def test_one_refused_lip_is_named_and_its_server_gets_no_clients_until_the_repai
         daemon.wait_for("real_server_suspect", real_server=event.fields["real_server"])
         (problem,) = problems(site)
         assert words in problem.text
-        assert "firewall of the real server" in problem.step
+        assert "firewall of the real server" in problem.remedy
         assert words in site.command(1, "explain", "rs", problem.subject)
         assert problem.cost is Cost.RISK
         assert site.reached(OUTSIDE, service) == {22}

@@ -7,7 +7,6 @@ from support.traffic.http_servers import certificates
 from support.waiting import wait_until
 
 from lvskeeper.cli.main import main
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_head
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
@@ -86,7 +85,7 @@ def test_the_advice_for_a_wrong_check_lets_it_pass(pair, tmp_path):
     hosts["near1"].run(["nginx", "-p", str(tmp_path), "-e", "error.log", "-c", "nginx.conf"])
     start(one, services(0))
     says(one, f"0 of {len(CHECKS)} real servers up")
-    steps = {problem.subject: problem.step for problem in list_problems(one.snapshot())}
+    steps = {problem.subject: problem.remedy for problem in one.snapshot().problems}
     for port, (_, words, _) in CHECKS.items():
         assert words in steps[f"{SERVER}:{port}"]
     one.daemon.file.write_text(services(2))

@@ -14,7 +14,6 @@ from support.waiting import wait_until
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.metrics.dashboards import RULES
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -24,7 +23,7 @@ ALERT_TIMEOUT = 240
 
 
 def kinds(director):
-    return {problem.kind for problem in list_problems(director.snapshot())}
+    return {problem.kind for problem in director.snapshot().problems}
 
 
 def add(director, text):

@@ -15,7 +15,6 @@ from support.waiting import wait_until
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.observe.page.overview import directors
-from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -58,7 +57,7 @@ def a_handover_lasts(folder):
         snapshot, line = first.snapshot(), "by root (new kernel): front, back, master only if"
         assert line in first.command("status").stdout
         assert line in "".join(directors(snapshot).itertext())
-        assert not list_problems(snapshot)
+        assert not snapshot.problems
         metrics = first.command("metrics").stdout
         assert 'handover_age_seconds{by="root",reason="new kernel",vrrp_instance="back"}' in metrics
 

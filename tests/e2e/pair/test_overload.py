@@ -134,7 +134,7 @@ def test_all_packets_of_peers_pass_a_full_conntrack_table(pair, firewall):
     with full_table(two.host):
         evict_own_entries(two)
         two.daemon.wait_for("kernel_table_full", tables="conntrack")
-        assert [found.kind for found in two.snapshot().daemon.refusals] == ["table_full"]
+        assert "table_full" in [found.kind for found in two.snapshot().problems]
         wait_for_adverts(two)
         wait_for_bfd(two)
         assert "no peer" not in instances(two)[0].tracks[0].decision

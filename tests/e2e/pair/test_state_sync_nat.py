@@ -142,7 +142,7 @@ def test_a_backup_keeps_its_copies_without_a_transfer(tmp_path, reason) -> None:
 def test_a_director_that_serves_without_sending_has_a_problem(tmp_path) -> None:
     def has_problem(number):
         snapshot = Client(site.pair.daemons[number].run_dir).snapshot()
-        return any("follows an instance" in str(problem) for problem in snapshot.refusals)
+        return any("follows an instance" in str(problem) for problem in snapshot.problems)
 
     with SyncedPair(tmp_path) as site:
         start(site, 0, without=r"(?s)vrrp_sync_group .*?\n}")

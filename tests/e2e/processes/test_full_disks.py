@@ -66,8 +66,8 @@ def test_orders_act_without_a_state_directory_and_are_stored_when_it_recovers(di
             assert f"the order holds, but is not stored: {director.state_dir}/" in done.stderr
         assert is_denied(director)
         assert director.weights() == {22: 7}
-        wait_until(lambda: "denials.json" in str(director.snapshot().refusals))
-    wait_until(lambda: ".json" not in str(director.snapshot().refusals))
+        wait_until(lambda: "denials.json" in str(director.snapshot().problems))
+    wait_until(lambda: ".json" not in str(director.snapshot().problems))
     assert director.daemon.stop() == 0
     assert "client_denied" in (director.state_dir / "log").read_text()
     (director.daemon.run_dir / "overrides.json").unlink()

@@ -11,7 +11,6 @@ from support.waiting import wait_until
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_head
 from lvskeeper.observe.views.public import public
 
@@ -85,12 +84,12 @@ def test_status_and_doctor_say_where_a_refusing_port_listens(tmp_path):
     with director(tmp_path, CASES) as (host, daemon):
         wanted = {f"check c{port}": case[3] is None for port, case in CASES.items()}
         wait_until(lambda: verdicts(daemon) == wanted, lambda: str(verdicts(daemon)), pause=0.2)
-        problems = list_problems(public(Client(daemon.run_dir).snapshot()))
+        problems = public(Client(daemon.run_dir).snapshot()).problems
         line = [sys.executable, "-m", "lvskeeper", "doctor", "--listen", "0", "-f", daemon.file]
         doctor = host.run([*map(str, line), "--run-dir", str(daemon.run_dir)], check=False).stdout
     for port, (*_, advice) in CASES.items():
         assert (advice or f"c{port} passes") in " ".join(doctor.split())
-        steps = [it.step for it in problems if f"c{port} fails" in it.text]
+        steps = [it.remedy for it in problems if f"c{port} fails" in it.text]
         assert bool(steps) == bool(advice)
         assert all(advice in step for step in steps)
 

@@ -11,7 +11,6 @@ from support.waiting import wait_until
 
 from lvskeeper.core.vrrp.machine.timers import master_down_time
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -74,7 +73,7 @@ def without_the_keyword(folder):
         site.lose(ADVERTS)
         for director in (first, second):
             director.wait_for("vrrp_two_masters", instance="front", nodes="lb1, lb2")
-            assert ProblemKind.TWO_MASTERS in {it.kind for it in list_problems(director.snapshot())}
+            assert ProblemKind.TWO_MASTERS in {it.kind for it in director.snapshot().problems}
         problem = "PROBLEM: instance front has two masters: lb1 and lb2 each report"
         assert problem in first.command("status").stdout
         assert "PROBLEM: instance front has two masters" in explained(second)
@@ -176,7 +175,7 @@ def test_a_tracked_port_of_a_bond_below_a_vlan_delays_nothing(tmp_path):
         site.traffic.wait_for(second)
         (tmp_path / first.name).write_text("0")
         site.traffic.wait_for(first)
-        assert not [line for it in (first, second) for line in list_problems(it.snapshot())]
+        assert not [line for it in (first, second) for line in it.snapshot().problems]
         site.lose("iifname tag1")
         wait_until(lambda: site.holders() == [second])
 

@@ -16,7 +16,6 @@ from lvskeeper.daemon.router.tracking.vip_ports import FIRST_PROBE_DELAY, PROBE_
 from lvskeeper.kernel.netlink.channel import NetlinkError
 from lvskeeper.kernel.network import listeners
 from lvskeeper.lab.netns import inside, set_sysctls
-from lvskeeper.observe.status.problem_list import list_problems
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
@@ -63,7 +62,7 @@ def haproxy(one, *binds):
 
 
 def kinds(one):
-    return [problem.kind.label for problem in list_problems(one.snapshot())]
+    return [problem.kind.value for problem in one.snapshot().problems]
 
 
 def wait_for_the_first_probe(one):

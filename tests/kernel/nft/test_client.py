@@ -28,7 +28,8 @@ from lvskeeper.core.fullnat.table_content import Content, differences
 from lvskeeper.core.ipvs.types import Family, Protocol, ServiceKey
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.nft import client as nft_module
-from lvskeeper.kernel.nft.client import Generation, Nft, refusal
+from lvskeeper.kernel.nft.client import Nft, refusal
+from lvskeeper.kernel.nft.generation import Generation
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.kernel.system import programs
 from lvskeeper.units import Address, parse_address
@@ -338,7 +339,7 @@ def test_without_nft_the_cure_is_named(monkeypatch: pytest.MonkeyPatch, tmp_path
 def test_without_privileges_the_generation_is_refused() -> None:
     code = (
         "import os; os.setgid(65534); os.setuid(65534)\n"
-        "from lvskeeper.kernel.nft.client import Generation\n"
+        "from lvskeeper.kernel.nft.generation import Generation\n"
         "try: Generation().read()\n"
         "except Exception as error: print(error.status.name)\n"
     )

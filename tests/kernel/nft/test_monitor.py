@@ -13,7 +13,7 @@ from support.networks.fullnat_net import empty_namespace, run
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.monitor import Overrun
 from lvskeeper.kernel.nft import monitor as nft_monitor
-from lvskeeper.kernel.nft.client import Generation
+from lvskeeper.kernel.nft.generation import Generation
 from lvskeeper.kernel.nft.monitor import Commit, NftMonitor
 from lvskeeper.kernel.nft.nfnetlink import NETLINK_NETFILTER
 

@@ -49,7 +49,7 @@ def test_no_client_is_refused_under_the_filter_and_afterwards_all_are(address: s
 def test_the_filter_goes_when_its_process_is_killed() -> None:
     code = (
         "import os\n"
-        "from lvskeeper.kernel.nft.client import Generation\n"
+        "from lvskeeper.kernel.nft.generation import Generation\n"
         "from lvskeeper.kernel.nft.reject_filter import TABLE, RejectFilter\n"
         "reject_filter = RejectFilter()\n"
         "reject_filter.__enter__()\n"

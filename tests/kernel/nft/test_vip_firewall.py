@@ -20,7 +20,7 @@ from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_changes import AddAddress, AddMacvlan, SetLink
-from lvskeeper.kernel.nft.client import Generation
+from lvskeeper.kernel.nft.generation import Generation
 from lvskeeper.kernel.nft.vip_firewall import FAMILY, TABLE, VipFirewall, table_text
 from lvskeeper.lab.netns import Namespace
 from lvskeeper.units import format_address, parse_address

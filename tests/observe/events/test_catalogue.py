@@ -105,7 +105,7 @@ def test_every_event_is_complete(kind: type[Event]) -> None:
     assert kind.__doc__
     assert kind.__struct_config__.frozen
     if kind.LEVEL <= Level.WARNING:
-        assert kind.CURE, "an event that asks for attention says what to do"
+        assert kind.CURE or kind.PROBLEMS, "an event that asks for attention leads to a remedy"
 
 
 def test_names_are_unique() -> None:

@@ -267,7 +267,7 @@ def is_firing(selector: str, *, expected: bool = True) -> dict:
     }
 
 
-@pytest.mark.parametrize("kind", ProblemKind, ids=lambda kind: kind.label)
+@pytest.mark.parametrize("kind", ProblemKind, ids=lambda kind: kind.value)
 def test_a_problem_is_critical_only_if_clients_are_not_served(kind, tmp_path):
     snapshot = cases()[kind]
     peer = after(made.follows) if snapshot.router.instances[0].held else after()

@@ -6,7 +6,7 @@ import re
 import pytest
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
-from support.observe.incidents import SITE, Incident
+from support.observe.incidents import SITE, Incident, changed
 from support.observe.metric_bounds import series_of
 from support.paths import ROOT
 
@@ -16,7 +16,9 @@ from lvskeeper.observe.metrics import dashboards as monitoring
 from lvskeeper.observe.metrics.catalogue import METRICS
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts, Kind, Suite
-from lvskeeper.observe.views.snapshot import Problem, Snapshot
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.views.snapshot import Snapshot
 
 SERVER = "198.51.100.1:8080"
 TRAFFIC = IpvsTraffic(
@@ -86,7 +88,7 @@ async def test_values_of_an_incident() -> None:
 async def test_a_role_that_does_not_answer_is_0_and_its_states_are_absent() -> None:
     it = await incident()
     whole = await it.snapshot()
-    problem = Problem("unavailable", "it is not there", role="router")
+    problem = Problem.of(ProblemKind.PROCESS_SILENT, "router", "it is not there")
     seen = scrape(Snapshot(whole.daemon, whole.director, None, (problem,)), it.now)
     assert value(seen, "lvskeeper_role_answers", "router") == 0
     assert value(seen, "lvskeeper_role_answers", "director") == 1
@@ -171,5 +173,5 @@ async def test_the_exporter_names_each_address_with_its_own_interface() -> None:
 @pytest.mark.asyncio
 async def test_a_label_stays_text():
     seen, name = await (await incident()).snapshot(), 'a"} 1\n\\n{0}'
-    seen = replace(seen, daemon=replace(seen.daemon, host=name))
+    seen = changed(seen, daemon=replace(seen.daemon, host=name))
     assert value(scrape(seen, 0.0), "lvskeeper_host_info", name) == 1

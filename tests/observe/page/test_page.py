@@ -7,16 +7,17 @@ from math import isnan, nan
 import pytest
 from msgspec.structs import replace
 from support.observe.busy_site import DROPPED, BusySite
-from support.observe.incidents import Incident
+from support.observe.incidents import Incident, changed
 
 from lvskeeper.observe.page import history as module
 from lvskeeper.observe.page.graphs import graph, last_drop, number
 from lvskeeper.observe.page.history import DAY, HOUR, History, Reading
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.access import AccessView, DenialView
 from lvskeeper.observe.views.director import CookiesView, OverrideView
-from lvskeeper.observe.views.snapshot import Problem
 
 
 def words(snapshot, history=None):
@@ -49,7 +50,9 @@ async def test_a_backup_names_the_master():
 @pytest.mark.asyncio
 async def test_a_silent_role_is_not_called_well():
     seen = replace(await Incident().snapshot(), director=None, router=None)
-    text = words(replace(seen, problems=(Problem("timed_out", "it is stuck", role="router"),)))
+    text = words(
+        replace(seen, problems=(Problem.of(ProblemKind.PROCESS_SILENT, "router", "it is stuck"),))
+    )
     assert "A part of the daemon does not answer" in text
     assert "role unknown" in text
 
@@ -64,7 +67,7 @@ async def test_it_shows_what_an_operator_ordered():
     )
     servers = tuple(replace(one, override=order, serving=False) for one in virtual.servers)
     director = replace(seen.director, virtual_servers=(replace(virtual, servers=servers),))
-    text = words(replace(seen, director=director))
+    text = words(changed(seen, director=director))
     assert "draining, 7 open or closing connections left; by root 12 s ago: new kernel" in text
     assert "Not all clients are served; MASTER; 0 of 1 service up" in text
 
@@ -141,7 +144,7 @@ async def test_floods_and_denials_are_shown_and_counters_open_when_clients_are_h
             access=AccessView(denials=(DenialView("203.0.113.7", 3.0, None, "root", "scans"),)),
             proxy_headers={"sent": 5, "missing": missing},
         )
-        return render_page(replace(seen, director=director), History(), Choice()).decode()
+        return render_page(changed(seen, director=director), History(), Choice()).decode()
 
     text = re.sub("<[^>]*>", "", page(0))
     assert "is in a SYN flood for 7.0 smore than 50 SYNs" in text

@@ -2,7 +2,7 @@
 
 import pytest
 from msgspec.structs import replace
-from support.observe.incidents import Incident
+from support.observe.incidents import Incident, changed
 
 from lvskeeper.observe.metrics.exposition import expose
 from lvskeeper.observe.metrics.metric import Facts
@@ -26,7 +26,7 @@ async def test_causes_and_the_busiest_addresses_are_shown():
     snapshot = await it.snapshot()
     denials = tuple(DenialView(f"10.0.0.{n}", 60, 3540, "root on lb1", "scans") for n in range(30))
     director = replace(snapshot.director, access=AccessView((REFUSED,), denials))
-    snapshot = replace(snapshot, director=director)
+    snapshot = changed(snapshot, director=director)
 
     lines = [" ".join(line.split()) for line in render_status(snapshot, it.now).splitlines()]
     assert (

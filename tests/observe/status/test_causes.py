@@ -2,14 +2,13 @@
 
 import pytest
 from msgspec.structs import replace
-from support.observe.incidents import Incident
+from support.observe.incidents import Incident, changed
 
 from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.director import snapshot as director_snapshot
 from lvskeeper.observe.status.explain import explain_server
-from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.status.text import render_status, server_section
 from lvskeeper.observe.views.director import CookiesView, TrafficView
 from lvskeeper.observe.views.snapshot import Snapshot
@@ -99,7 +98,7 @@ async def test_all_servers_are_full() -> None:
             replace(one, traffic=its) for one, its in zip(virtual.servers, traffic, strict=True)
         )
         director = replace(snapshot.director, virtual_servers=(replace(virtual, servers=servers),))
-        for text in explanation(replace(snapshot, director=director), it.now):
+        for text in explanation(changed(snapshot, director=director), it.now):
             assert ("no real server accepts new connections: each has reached" in text) is full
 
 
@@ -126,7 +125,7 @@ async def test_a_firewall_that_stops_clients() -> None:
         ("tcp 192.0.2.1:80",), command,
     )  # fmt: skip
     director = replace(snapshot.director, blocking=(rule,))
-    seen = with_kernel(replace(snapshot, director=director), KernelState())
+    seen = changed(snapshot, director=director)
     status, explained = explanation(seen, it.now)
     chain = "`policy drop` of chain ip filter FORWARD (Docker)"
     sentence = f"{chain} drops the replies of tcp 192.0.2.1:80"
@@ -157,6 +156,6 @@ async def test_status_and_explain_show_a_flood() -> None:
     cookies = CookiesView(on=True, for_seconds=5, answered=1234, above=100, xdp=True)
     virtual = replace(snapshot.director.virtual_servers[0], cookies=cookies)
     director = replace(snapshot.director, virtual_servers=(virtual,))
-    status, explained = explanation(replace(snapshot, director=director), it.now)
+    status, explained = explanation(changed(snapshot, director=director), it.now)
     assert "up, FLOOD" in status
     assert "SYN cookies for 5.0 s, because more than 100 SYNs a second arrive; XDP" in explained

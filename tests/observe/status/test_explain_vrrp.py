@@ -2,18 +2,18 @@
 
 import pytest
 from msgspec.structs import replace
-from support.observe.incidents import SITE, START, Incident
+from support.observe.incidents import SITE, START, Incident, changed, with_kernel
 from support.observe.problem_cases import with_instance, with_router
 
 from lvskeeper.cli.commands.explain import explanations
 from lvskeeper.core.vrrp.states import FaultKind
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.explain_vrrp import CURES
-from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import PeerView
 
 MISSING = "interface missing (vrrp.5)"
-NO_IPVLAN = ProblemView("make ipvlan vrrp.5 on eth0", "Operation not supported")
+NO_IPVLAN = Problem.headed(ProblemKind.KERNEL_REFUSES, "make ipvlan vrrp.5 on eth0", "Load ipvlan.")
 
 
 def test_each_fault_has_a_cure():
@@ -53,9 +53,10 @@ async def test_a_backup_may_have_its_address_on_a_dummy_device(devices, problems
     """k0s keeps it there on every node."""
     snapshot = await Incident(SITE).snapshot()
     backup = replace(snapshot.router.instances[0], state="BACKUP", held=False, for_seconds=5.0)
-    snapshot = replace(
+    snapshot = changed(
         snapshot, director=None, router=replace(snapshot.router, instances=(backup,))
     )
     where = dict.fromkeys(backup.addresses, devices)
-    kernel = KernelState(where, where, dummy_devices=frozenset({"dummyvip0"}))
-    assert len(with_kernel(snapshot, kernel).mismatches) == problems
+    assert (
+        len(with_kernel(snapshot, where, dummies=frozenset({"dummyvip0"})).mismatches) == problems
+    )

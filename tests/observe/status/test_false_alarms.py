@@ -3,15 +3,14 @@
 from msgspec.structs import replace
 from support.observe.problem_cases import after, with_director, with_server, with_service
 
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import state_sync_section
 from lvskeeper.observe.views.director import StateSyncView
 
 
 def test_strict_rp_filter_is_not_blamed_on_the_real_server():
     snapshot = with_server(after(), silent="no reply", forward="NAT", filtered_on="eth1.7")
-    outage, cause = list_problems(with_service(snapshot, silent=True))
-    assert "`sysctl -w net.ipv4.conf.eth1/7.rp_filter=2`" in outage.step
+    outage, cause = with_service(snapshot, silent=True).problems
+    assert "`sysctl -w net.ipv4.conf.eth1/7.rp_filter=2`" in outage.remedy
     assert "strict rp_filter of this director drops the server's packets on eth1.7" in cause.text
     assert "route to its clients" not in cause.text
 

@@ -20,10 +20,12 @@ from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.core.sync.transfer.readiness import Risk
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.explain_vrrp import explain_instance
 from lvskeeper.observe.status.text import SECTIONS, render_status
 from lvskeeper.observe.views.director import StateSyncView
-from lvskeeper.observe.views.snapshot import Problem, Snapshot
+from lvskeeper.observe.views.snapshot import Snapshot
 from lvskeeper.units import parse_address
 
 EXPECTED = GOLDEN / "observe"
@@ -85,8 +87,7 @@ def two_masters(it: Incident) -> None:
 
 def router_gone(it: Incident) -> None:
     all_well(it)
-    hint = "lvskeeper restarts it. Try again in a moment."
-    it.problems = (Problem("unavailable", "no router role runs", hint, role="router"),)
+    it.problems = (Problem.of(ProblemKind.PROCESS_SILENT, "router", "no router role runs"),)
 
 
 def pool_full(it: Incident) -> None:

@@ -3,26 +3,26 @@
 import pytest
 from msgspec.structs import replace
 from support.observe import problem_cases as made
+from support.observe.incidents import changed
 from support.observe.problem_cases import after, cases, with_director
 
 from lvskeeper.core.health.spec import Phase
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import Cost
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.explain_vrrp import explain_instance
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.problem_text import verdict
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.public import public
 from lvskeeper.observe.views.router import NotifyRunView, PeerView, TrackView
 
 
 def kinds(snapshot):
-    return [problem.kind for problem in list_problems(snapshot)]
+    return [problem.kind for problem in snapshot.problems]
 
 
 def test_no_master_among_joined_directors_is_an_outage():
     snapshot = cases()[Kind.NO_MASTER]
-    assert verdict(snapshot, list_problems(snapshot)).startswith("Not all clients are served")
+    assert verdict(snapshot, snapshot.problems).startswith("Not all clients are served")
 
 
 @pytest.mark.parametrize("state", ["MASTER", "BACKUP", "INIT", ""])
@@ -33,7 +33,7 @@ def test_a_peer_that_serves_or_may_serve_prevents_that(state):
 def test_so_does_a_silent_director_or_a_master_that_is_not_joined():
     nobody = cases()[Kind.NO_MASTER]
     silent = replace(nobody.cluster, answers={"lb2": True, "lb3": False})
-    assert Kind.NO_MASTER not in kinds(replace(nobody, cluster=silent))
+    assert Kind.NO_MASTER not in kinds(changed(nobody, cluster=silent))
     stranger = PeerView("192.0.2.9", 100, 5, 0.1)
     assert Kind.NO_MASTER not in kinds(made.with_instance(nobody, peers=(stranger,)))
 
@@ -54,7 +54,7 @@ def test_a_server_whose_check_cannot_run_is_one_problem():
     down = cases()[Kind.SERVER_DOWN]
     (check,) = down.director.virtual_servers[0].servers[0].checks
     unrun = made.with_server(down, checks=(replace(check, phase=Phase.INTERNAL.value),))
-    (problem,) = list_problems(unrun)
+    (problem,) = unrun.problems
     assert "cannot run" in problem.cause
 
 
@@ -65,16 +65,16 @@ def test_a_second_owner_is_listed_while_this_one_has_yielded():
 
 
 def test_a_full_conntrack_table_is_one_problem():
-    full = (ProblemView.of(Kind.TABLE_FULL, "no room", part="conntrack"),)
-    assert kinds(made.with_daemon(after(), refusals=full)) == [Kind.TABLE_FULL]
-    counted = made.with_daemon(cases()[Kind.CONNTRACK_FULL], refusals=full)
+    full = (Problem.headed(Kind.TABLE_FULL, "no room", subject="conntrack"),)
+    assert kinds(changed(after(), *full)) == [Kind.TABLE_FULL]
+    counted = changed(cases()[Kind.CONNTRACK_FULL], *full)
     assert kinds(counted) == [Kind.CONNTRACK_FULL]
 
 
 def test_a_check_that_cannot_run_hides_no_failure_of_another():
     unrun = TrackView("check a", well=False, weight=0, cannot_run=True)
     snapshot = made.with_router(
-        after(), refusals=(ProblemView.of(Kind.CHECK_CANNOT_RUN, "a cannot run", part="a"),)
+        after(), refusals=(Problem.headed(Kind.CHECK_CANNOT_RUN, "a cannot run", subject="a"),)
     )
 
     def with_tracks(*tracks):
@@ -83,7 +83,7 @@ def test_a_check_that_cannot_run_hides_no_failure_of_another():
             snapshot, tracks=tracks, impairments=(*faults,), fault_kinds=faults
         )
 
-    (problem,) = list_problems(with_tracks(unrun))
+    (problem,) = with_tracks(unrun).problems
     assert problem.text == "vrrp_check: a cannot run; so instance one is impaired"
     both = with_tracks(unrun, TrackView("check b", well=False, weight=0))
     assert kinds(both) == [Kind.UNHEALTHY_MASTER, Kind.CHECK_CANNOT_RUN]
@@ -101,7 +101,7 @@ def test_no_listener_gets_the_output_of_a_script_that_has_succeeded():
 @pytest.mark.parametrize("kind", [Kind.CONNTRACK_FULL, Kind.PORTS_RUN_OUT])
 def test_a_lack_of_entries_or_ports_is_an_outage_once_clients_are_dropped(kind):
     def cost(snapshot):
-        (problem,) = (it for it in list_problems(snapshot) if it.kind is kind)
+        (problem,) = (it for it in snapshot.problems if it.kind is kind)
         return problem.cost
 
     snapshot = cases()[kind]

@@ -5,13 +5,12 @@ from msgspec.structs import replace
 from support.observe import problem_cases as cases
 from support.observe.problem_cases import DRAINED, after, with_server, with_service
 
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.readiness import obstacles
 from lvskeeper.observe.views.director import HandoverView
 
 
 def kinds(snapshot):
-    return [problem.kind.label for problem in list_problems(snapshot)]
+    return [problem.kind.value for problem in snapshot.problems]
 
 
 def test_a_drained_server_that_is_down_is_a_risk_only_without_another_spare():
@@ -29,7 +28,7 @@ def test_a_server_with_an_ordered_weight_must_still_work():
 @pytest.mark.parametrize("is_up", [True, False])
 def test_an_outage_names_the_order_if_its_end_would_help(is_up):
     snapshot = with_server(after(cases.all_servers_fail), override=DRAINED, up=is_up)
-    assert ("lvskeeper undrain" in list_problems(snapshot)[0].step) is is_up
+    assert ("lvskeeper undrain" in snapshot.problems[0].remedy) is is_up
 
 
 @pytest.mark.parametrize(

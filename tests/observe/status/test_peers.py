@@ -10,10 +10,9 @@ from lvskeeper.doctor.daemon import running
 from lvskeeper.observe.page.history import History
 from lvskeeper.observe.page.page import render_page
 from lvskeeper.observe.page.services import Choice
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_status
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.public import public
 
 
@@ -37,7 +36,7 @@ def views(snapshot):
 def test_a_master_shows_whether_its_peer_could_take_over(state, more, words, problems):
     snapshot = made.with_peer(made.after(), state, **more)
     assert [text for text in views(snapshot) if words not in text] == []
-    assert [it.kind for it in list_problems(snapshot)] == [ProblemKind.PEER_UNFIT] * problems
+    assert [it.kind for it in snapshot.problems] == [ProblemKind.PEER_UNFIT] * problems
 
 
 def test_a_master_that_is_not_joined_says_what_it_cannot_know():
@@ -46,15 +45,15 @@ def test_a_master_that_is_not_joined_says_what_it_cannot_know():
 
 @pytest.mark.parametrize("kind", [ProblemKind.TWO_MASTERS, ProblemKind.ADDRESS_CLAIMED], ids=str)
 def test_rejected_adverts_are_not_called_missing(kind):
-    rejected = ProblemView.of(
+    rejected = Problem.headed(
         ProblemKind.ADVERTS_REJECTED, "wrong password", "Use one password.", "one"
     )
     snapshot = made.with_router(made.cases()[kind], refusals=(rejected,))
-    first = list_problems(snapshot)[0]
-    assert (first.kind, first.cause, first.step) == (kind, rejected.text, rejected.hint)
+    first = snapshot.problems[0]
+    assert (first.kind, first.cause, first.remedy) == (kind, rejected.text, rejected.remedy)
     assert not re.search("firewall|no advert of", views(snapshot)[0])
 
 
-@pytest.mark.parametrize("kind", ProblemKind, ids=lambda kind: kind.label)
+@pytest.mark.parametrize("kind", ProblemKind, ids=lambda kind: kind.value)
 def test_doctor_never_proposes_doctor(kind):
     assert [it for it in running(made.cases()[kind]) if "doctor" in it.text + it.command] == []

@@ -11,12 +11,11 @@ from support.observe.problem_cases import (
 )
 
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_head
 
 
 def kinds(snapshot):
-    return {problem.kind for problem in list_problems(snapshot)}
+    return {problem.kind for problem in snapshot.problems}
 
 
 def test_a_replica_beside_a_master_has_no_problem():

@@ -7,7 +7,6 @@ import socket
 import struct
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from io import StringIO
 from pathlib import Path
 
 import msgspec
@@ -89,7 +88,6 @@ class Running:
         start_timeout: float = 0.0,
     ) -> None:
         self.events: list[Event] = []
-        self.report = StringIO()
         self.file = tmp_path / "lvskeeper.conf"
         self.supervisor = Supervisor(
             Settings(
@@ -100,7 +98,6 @@ class Running:
             ),
             dict.fromkeys(RoleName, director),
             self.events.append,
-            self.report,
         )
         self.task: asyncio.Task[ExitStatus] | None = None
 

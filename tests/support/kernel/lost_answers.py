@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from lvskeeper.kernel.netlink.channel import NetlinkChannel, NetlinkLostError
-from lvskeeper.kernel.nft.client import Generation
+from lvskeeper.kernel.nft.generation import Generation
 
 
 class LostAnswers:

@@ -15,7 +15,6 @@ from lvskeeper.lab import netns
 from lvskeeper.lab.daemon import START_TIMEOUT, Daemon
 from lvskeeper.lab.netns import Namespace, inside, run_ip, set_sysctls
 from lvskeeper.lab.topology import QUICK
-from lvskeeper.observe.status.problem_list import list_problems
 
 FRONT, BACK = "front", "back"
 NETWORKS = {
@@ -114,7 +113,7 @@ class Site:
         return self.command(number, "doctor", "-f", str(self.daemons[number].file), "--listen=0.1")
 
     def problems(self, number):
-        return list_problems(Client(self.daemons[number].run_dir).snapshot())
+        return Client(self.daemons[number].run_dir).snapshot().problems
 
     def ask(self, number, service, source=""):
         """Return the server that answers and the address that it sees; two None without one."""

@@ -4,12 +4,11 @@ import math
 import time
 
 from msgspec.structs import replace
-from support.observe.incidents import SITE, Incident
+from support.observe.incidents import SITE, Incident, with_kernel
 
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.daemon.ipc.requests import RequestError
 from lvskeeper.observe.page.history import HOUR, History, Reading
-from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
 from lvskeeper.observe.views.director import TrafficView
 
 DOWN = "198.51.100.2:8080"
@@ -61,5 +60,5 @@ class BusySite:
             for one in seen.director.virtual_servers
         }
         held = dict.fromkeys(("192.0.2.100", "192.0.2.101", f"{LONG}:10"), "eth0")
-        seen = with_kernel(seen, KernelState(held, held, traffic))
+        seen = with_kernel(seen, held, traffic)
         return replace(seen, daemon=replace(seen.daemon, time=time.time()))

@@ -33,9 +33,15 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.event_ring import EventRing, ForwardedEvent
 from lvskeeper.observe.logs.render import LEVEL_NAMES, event_fields
-from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problems.listing import with_list
+from lvskeeper.observe.status.kernel_state import (
+    director_with_devices,
+    router_with_devices,
+    with_traffic,
+)
 from lvskeeper.observe.views.director import StateSyncView, TrafficView
-from lvskeeper.observe.views.snapshot import DaemonView, Problem, RoleView, Snapshot
+from lvskeeper.observe.views.snapshot import DaemonView, RoleView, Snapshot
 from lvskeeper.units import parse_address
 
 START = 1000.0
@@ -197,7 +203,7 @@ class Incident:
                 effects = virtual.pool.on_result(key, checker, result, self.now)
                 self.announcer.report(virtual.spec, effects)
 
-    async def snapshot(self) -> Snapshot:
+    async def snapshot(self, traffic=None) -> Snapshot:
         """Return what the control socket would answer now."""
         director = await view_director(self.virtual_servers, self.now, tally=self.tally)
         director = replace(director, state_sync=self.state_sync)
@@ -211,21 +217,34 @@ class Incident:
         daemon = DaemonView(
             taken=self.now, time=1.8e9, version="1.0", pid=4711, age=age + 2.0,
             file="/etc/lvskeeper/lvskeeper.conf", generation=2, applied_age=age, unconfirmed=None,
-            last_reload="", roles=roles, host="lb1",
+            last_reload="", roles=roles, host="lb1", lists_problems=True,
         )  # fmt: skip
         router = RouterSnapshots(self.shared, ()).view(self.now)
-        made = Snapshot(daemon, director, router, self.problems)
-        made = with_kernel(made, self.kernel(made))
-        # As it comes out of the socket
-        return msgspec.json.decode(msgspec.json.encode(made), type=Snapshot)
-
-    def kernel(self, snapshot: Snapshot) -> KernelState:
-        """Return what the control process would read."""
-        instances = snapshot.router.instances if snapshot.router else ()
-        held = {address: "eth0" for one in instances if one.held for address in one.addresses}
+        held = {address: "eth0" for one in router.holders if one.held for address in one.addresses}
         counted = TrafficView(
             3, 14, 1590, 26_535, 25_535, 8_979_323, 84_626_433, 8, 32, 31, 9502, 88_419
         )
-        traffic = {"tcp 192.0.2.100:80": {"198.51.100.2:8080": counted}}
-        devices = held if self.devices is None else self.devices
-        return KernelState(devices, devices, traffic)
+        made = with_kernel(
+            Snapshot(daemon, director, router, self.problems),
+            held if self.devices is None else self.devices,
+            {"tcp 192.0.2.100:80": {"198.51.100.2:8080": counted}} if traffic is None else traffic,
+        )
+        # As it comes out of the socket
+        return msgspec.json.decode(msgspec.json.encode(made), type=Snapshot)
+
+
+def changed(snapshot, *own, **fields):
+    """Return *snapshot* with other *fields* and their problems; *own* are the supervisor's."""
+    of_views = with_list(replace(snapshot, problems=())).problems
+    kept = (problem for problem in snapshot.problems if problem not in of_views)
+    return with_list(replace(snapshot, problems=(*kept, *own), **fields))
+
+
+def with_kernel(snapshot, devices, traffic=None, dummies=frozenset()):
+    """Return *snapshot* with what the daemon would read from the kernel."""
+    director, router = snapshot.director, snapshot.router
+    return changed(
+        snapshot,
+        director=director and with_traffic(director_with_devices(director, devices), traffic or {}),
+        router=router and router_with_devices(router, devices, dummies),
+    )

@@ -4,18 +4,20 @@ import asyncio
 from functools import cache
 
 from msgspec.structs import replace
-from support.observe.incidents import SITE, Incident
+from support.observe.incidents import SITE, Incident, changed, with_kernel
 
 from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.spec import Phase
 from lvskeeper.core.vrrp.machine import events as ev
 from lvskeeper.core.vrrp.states import Fault, FaultKind
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
-from lvskeeper.observe.status.kernel_state import KernelState, with_kernel
+from lvskeeper.observe.problems.daemon import of_mistake
+from lvskeeper.observe.problems.listing import with_list
 from lvskeeper.observe.views import director as ipvs
 from lvskeeper.observe.views.nodes import ClusterSummary, DifferenceView, NodeInstance, NodeSummary
 from lvskeeper.observe.views.router import BfdSessionView, BfdView, LinkView, PeerView, ResourceView
-from lvskeeper.observe.views.snapshot import Problem, RoleView
+from lvskeeper.observe.views.snapshot import RoleView
 
 SERVERS = "198.51.100.1:8080", "198.51.100.2:8080"
 VIPS = "192.0.2.100", "192.0.2.101"
@@ -91,11 +93,11 @@ def with_resource(snapshot, state, *failure, **more):
 
 
 def with_router(snapshot, **changes):
-    return replace(snapshot, router=replace(snapshot.router, **changes))
+    return changed(snapshot, router=replace(snapshot.router, **changes))
 
 
 def with_director(snapshot, **changes):
-    return replace(snapshot, director=replace(snapshot.director, **changes))
+    return changed(snapshot, director=replace(snapshot.director, **changes))
 
 
 def with_service(snapshot, **changes):
@@ -109,26 +111,26 @@ def with_server(snapshot, **changes):
 
 
 def with_daemon(snapshot, **changes):
-    return replace(snapshot, daemon=replace(snapshot.daemon, **changes))
+    return changed(snapshot, daemon=replace(snapshot.daemon, **changes))
 
 
 def with_peer(snapshot, state, **more):
     """Join it with lb2, which lacks the instance if it has no *state*."""
     instances = {"one": NodeInstance("one", 1, state, 100, 9, **more)} if state else {}
     node = NodeSummary("lb2", "1", "a", 0, instances)
-    return replace(snapshot, cluster=ClusterSummary({"lb2": True}, (), "lb1", (node,)))
+    return changed(snapshot, cluster=ClusterSummary({"lb2": True}, (), "lb1", (node,)))
 
 
 def with_addresses(snapshot, *addresses):
     devices = dict.fromkeys(addresses, "eth0")
-    return with_kernel(snapshot, KernelState(devices, devices, {}))
+    return with_kernel(snapshot, devices)
 
 
 def with_silent_link(snapshot, interface="eth0"):
     return with_router(
         snapshot,
         links=(LinkView(interface, works=True, silent_peers=("lb2",), answer_age=0.1),),
-        refusals=(ipvs.ProblemView.of(Kind.SILENT_LINK, f"{interface} of lb2", part=interface),),
+        refusals=(Problem.headed(Kind.SILENT_LINK, f"{interface} of lb2", subject=interface),),
     )
 
 
@@ -153,29 +155,29 @@ def cases():
         ipvs="",
     )  # fmt: skip
     pool = ipvs.PoolView("pool", 90, SERVERS[0], 90, 100, 0.9, "nearly full")
-    silent = Problem("timed_out", "the IPVS process does not answer", role="director")
+    silent = Problem.of(Kind.PROCESS_SILENT, "director", "the IPVS process does not answer")
     difference = DifferenceView(1, SERVERS[0], {"up": ("lb1",), "down": ("lb2",)}, 90)
 
     def refusal(kind, **more):
-        return (ipvs.ProblemView.of(kind, "something fails", "Repair it.", **more),)
+        return (Problem.headed(kind, "something fails", "Repair it.", **more),)
 
     return {
-        Kind.PROCESS_SILENT: replace(master, director=None, problems=(silent,)),
+        Kind.PROCESS_SILENT: changed(master, silent, director=None),
         Kind.PROCESS_DIES: with_daemon(master, roles=(RoleView("router", 9, 1, 0.1, deaths=5),)),
         Kind.ADDRESS_MISSING: with_addresses(master, VIPS[0]),
         Kind.ADDRESS_ON_BACKUP: with_addresses(backup, *VIPS),
         Kind.ADDRESS_CLAIMED: with_instance(master, claims=("192.0.2.100 at MAC 2:0:0:0:0:1",)),
         Kind.TWO_MASTERS: after(rival_stays),
         Kind.ADVERTS_REJECTED: with_router(
-            master, refusals=refusal(Kind.ADVERTS_REJECTED, part="one")
+            master, refusals=refusal(Kind.ADVERTS_REJECTED, subject="one")
         ),
         Kind.ADVERTS_BLOCKED: with_router(
-            master, refusals=refusal(Kind.ADVERTS_BLOCKED, part="one")
+            master, refusals=refusal(Kind.ADVERTS_BLOCKED, subject="one")
         ),
-        Kind.PEER_FIREWALL: replace(master, peers_blocked=(replace(rule, adverts_of=("eth0", 4)),)),
+        Kind.PEER_FIREWALL: with_list(master, (replace(rule, adverts_of=("eth0", 4)),)),
         Kind.ADDRESSES_DIFFER: with_instance(backup, lacks=("192.0.2.102",)),
         Kind.PEER_UNFIT: with_peer(master, "FAULT", faults=("script failed (chk)",)),
-        Kind.FILE_MISTAKE: with_daemon(master, mistakes=refusal(Kind.FILE_MISTAKE, part="LK0443")),
+        Kind.FILE_MISTAKE: changed(master, of_mistake("LK0443", "something fails", "Repair it.")),
         Kind.OWN_ADVERTS_ARRIVE: with_instance(
             master, peers=(PeerView(master.router.instances[0].source, 150, 9, 0.1),)
         ),
@@ -188,15 +190,22 @@ def cases():
         Kind.FIFO_FAILS: with_router(master, refusals=refusal(Kind.FIFO_FAILS)),
         Kind.PROXY_MISMATCH: with_director(master, refusals=refusal(Kind.PROXY_MISMATCH)),
         Kind.CERTIFICATE_EXPIRES: with_director(master, refusals=refusal(Kind.CERTIFICATE_EXPIRES)),
-        Kind.TABLE_FULL: with_daemon(master, refusals=refusal(Kind.TABLE_FULL)),
+        Kind.TABLE_FULL: changed(master, *refusal(Kind.TABLE_FULL)),
+        Kind.DRIFT_RETURNS: changed(master, Problem.of(Kind.DRIFT_RETURNS, "the table", "it goes")),
         Kind.UNHEALTHY_MASTER: after(script_fails, text=IMPAIRING),
-        Kind.VIP_NOT_SERVED: with_router(master, refusals=refusal(Kind.VIP_NOT_SERVED, part="one")),
-        Kind.VIP_PORT_GONE: with_router(master, refusals=refusal(Kind.VIP_PORT_GONE, part="one")),
+        Kind.VIP_NOT_SERVED: with_router(
+            master, refusals=refusal(Kind.VIP_NOT_SERVED, subject="one", heading="instance one")
+        ),
+        Kind.VIP_PORT_GONE: with_router(
+            master, refusals=refusal(Kind.VIP_PORT_GONE, subject="one", heading="instance one")
+        ),
         Kind.INSTANCE_FAULT: after(link_fails),
         Kind.INSTANCE_IMPAIRED: after(follows, script_fails, text=IMPAIRING),
         Kind.TRACKER_FAILS: with_instance(lowered, tracks=(replace(track, failure="status 1"),)),
         Kind.TAKEOVER_HELD: with_instance(backup, restrained="its checks cannot run"),
-        Kind.NOTIFY_FAILED: with_router(master, refusals=refusal(Kind.NOTIFY_FAILED, part="one")),
+        Kind.NOTIFY_FAILED: with_router(
+            master, refusals=refusal(Kind.NOTIFY_FAILED, subject="one")
+        ),
         Kind.RESOURCE_FAILS: with_resource(master, "starting", 2, "start: exit status 1"),
         Kind.RESOURCE_CRASHES: with_resource(master, "started", 0, repeated_crashes=3),
         Kind.RESOURCE_STAYS: with_resource(backup, "stopping", 2, "stop: exit status 1"),
@@ -204,9 +213,9 @@ def cases():
         Kind.SILENT_LINK: with_silent_link(master),
         Kind.ADVERTS_MISSING: with_router(
             with_instance(backup, lacks_adverts=True),
-            refusals=refusal(Kind.ADVERTS_MISSING, part="one"),
+            refusals=refusal(Kind.ADVERTS_MISSING, subject="one"),
         ),
-        Kind.BFD_DOWN: replace(master, bfd=BfdView(master.daemon.taken, (session,))),
+        Kind.BFD_DOWN: changed(master, bfd=BfdView(master.daemon.taken, (session,))),
         Kind.FIREWALL: with_addresses(with_director(master, blocking=(rule,)), *VIPS),
         Kind.SERVICE_DOWN: after(all_servers_fail),
         Kind.SERVICE_SILENT: with_service(master, silent=True),
@@ -228,16 +237,16 @@ def cases():
         Kind.SYNC_CUTS: with_director(master, state_sync=sync),
         Kind.KERNEL_REFUSES: with_director(master, refusals=refusal(Kind.KERNEL_REFUSES)),
         Kind.FEATURE_FAILS: with_director(
-            master, refusals=refusal(Kind.FEATURE_FAILS, keyword="toa")
+            master, refusals=refusal(Kind.FEATURE_FAILS, heading="toa")
         ),
         Kind.FILE_UNUSABLE: with_director(master, refusals=refusal(Kind.FILE_UNUSABLE)),
-        Kind.PEER_SILENT: replace(master, cluster=ClusterSummary({"lb2": False}, (), "lb1")),
-        Kind.NODES_DIFFER: replace(
+        Kind.PEER_SILENT: changed(master, cluster=ClusterSummary({"lb2": False}, (), "lb1")),
+        Kind.NODES_DIFFER: changed(
             master, cluster=ClusterSummary({"lb2": True}, (difference,), "lb1")
         ),
         Kind.RELOAD_FAILED: with_daemon(
             master, last_reload="refused: 1 error", reload_result="refused", reload_age=3.0
         ),
-        Kind.WEB_FAILS: replace(master, web_problem="the port is in use"),
-        Kind.SNMP_FAILS: with_daemon(master, snmp_problem="no agent answers"),
+        Kind.WEB_FAILS: changed(master, Problem.of(Kind.WEB_FAILS, "", "the port is in use")),
+        Kind.SNMP_FAILS: changed(master, Problem.of(Kind.SNMP_FAILS, "", "no agent answers")),
     }

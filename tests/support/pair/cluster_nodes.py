@@ -100,5 +100,6 @@ class Supervisor:
     async def send(self, change: NodesChanged) -> None:
         self.changes.append(change)
 
-    async def report(self, problem: str, _hint: str) -> None:
-        self.problems.append(problem)
+    async def report(self, problem) -> None:
+        if problem is not None and [problem.text] != self.problems[-1:]:
+            self.problems.append(problem.text)

@@ -17,7 +17,6 @@ from support.networks.fullnat_net import namespace
 from support.pair.joined_pair import VIP, joined_pair
 from support.waiting import wait_until
 
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_head
 from lvskeeper.units import parse_address
 
@@ -111,7 +110,7 @@ class Machine:
         return render_head(self.director.snapshot(), 0)
 
     def problems(self):
-        return {problem.kind.label for problem in list_problems(self.director.snapshot())}
+        return {problem.kind.value for problem in self.director.snapshot().problems}
 
     def wait_for_problems(self, *kinds):
         wait_until(lambda: self.problems() == set(kinds), self.head, pause=0.2)

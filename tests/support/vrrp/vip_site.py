@@ -10,7 +10,6 @@ from support.waiting import wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.daemon import Daemon
-from lvskeeper.observe.status.problem_list import list_problems
 from lvskeeper.observe.status.text import render_head
 
 
@@ -51,7 +50,7 @@ def settled(directors):
     def is_settled():
         directors.sort(key=lambda it: it.instance().state != "MASTER")
         follows = all(it.instance().master for it in directors[1:])
-        is_healthy = not any(list_problems(it.snapshot()) for it in directors)
+        is_healthy = not any(it.snapshot().problems for it in directors)
         return follows and is_healthy and directors[0].serves()
 
     wait_until(is_settled, lambda: "".join(it.head() for it in directors), pause=0.2)

@@ -19,8 +19,9 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
 )
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
-from lvskeeper.kernel.nft.client import Nft, table_handle
+from lvskeeper.kernel.nft.client import Nft
 from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.generation import table_handle
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events.fullnat import RulesetRepaired

@@ -31,9 +31,10 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import NotStoredError, OperatorError
 from lvskeeper.observe.events import access as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.views.access import AccessView, DenialView, DenyResult
-from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.units import Address, format_duration
 
 POLL_INTERVAL: Final = 1.0
@@ -48,6 +49,7 @@ WIDEST: Final = {4: 8, 6: 16}
 class ClientAccess(Component):
     """The access rules of one director; *folder* keeps the orders."""
 
+    DESCRIBES_ONLY_COUNTERS = True
     REQUIRED = True
 
     def __init__(
@@ -63,7 +65,7 @@ class ClientAccess(Component):
         self._lock = asyncio.Lock()
         self._wanted = Policy()
         self._files = ListFiles(folder, DirectorSpec())
-        self._lost: list[ProblemView] = []
+        self._lost: list[Problem] = []
         """Why the stored orders were lost; cleared by the next order or reload."""
         self._configured = False
         self.not_stored = ""
@@ -73,7 +75,7 @@ class ClientAccess(Component):
             self.denials = load_denials(folder, time.time())
         except OperatorError as error:
             self._emit(UpkeepFailed(error.message, error.hint))
-            self._lost = [ProblemView.of(ProblemKind.FILE_UNUSABLE, error.message, error.hint)]
+            self._lost = [Problem.headed(ProblemKind.FILE_UNUSABLE, error.message, error.hint)]
         self._holding = {order.network: order for order in self.denials.holding(time.time())}
         """The orders that are in the table."""
         self._polled = time.time()
@@ -117,7 +119,7 @@ class ClientAccess(Component):
                     await asyncio.to_thread(self._files.save)
 
     @override
-    def problems(self) -> Iterable[ProblemView]:
+    def problems(self) -> Iterable[Problem]:
         return (*self._files.problems(), *self._lost)
 
     @override

@@ -12,8 +12,8 @@ from lvskeeper.core.access.spec import Networks
 from lvskeeper.daemon.runtime.saved_file import save_state
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.observe.events.access import ListUnusable
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 lazy from lvskeeper.config.values.list_file import TooManyEntriesError, parse_list
 lazy from lvskeeper.config.values.value_error import BadValueError
 lazy from lvskeeper.kernel.system.config_files import LocalFiles
@@ -56,12 +56,12 @@ class ListFiles:
         """Whether :meth:`poll` or :meth:`save` can do anything."""
         return bool(self._unread) or self._unsaved
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the lists whose files cannot be used."""
         for name, unread in list(self._unread.items()):
             without = "refuses its clients" if _is_allow(name) else "is left out"
             effect = "uses its last good copy" if name in self._copies else without
-            yield ProblemView.of(
+            yield Problem.headed(
                 ProblemKind.FILE_UNUSABLE, f"`{name}` {effect}: {unread.reason}", ListUnusable.CURE
             )
 

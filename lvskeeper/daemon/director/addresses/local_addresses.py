@@ -23,8 +23,8 @@ from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.network.addresses import AddressRefusal, PlacedAddress
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address, format_address, format_duration
 
 DRAIN_TIMEOUT: Final = 3600.0
@@ -74,7 +74,7 @@ class LocalAddresses:
         """The LIPs that an IPVS process added, to be remembered over restarts."""
         return self._owned.owned
 
-    def problems(self, pools: Iterable[PoolSpec]) -> Iterator[ProblemView]:
+    def problems(self, pools: Iterable[PoolSpec]) -> Iterator[Problem]:
         """Yield the changes that the kernel rejects, each with its group among *pools*."""
         rejected = list(self._owned.rejected)
         if not rejected:
@@ -83,8 +83,8 @@ class LocalAddresses:
         for change in rejected:
             event = _refused(change)
             text = f"local address {event.address} on {event.device}: {event.reason}"
-            yield ProblemView.of(
-                ProblemKind.KERNEL_REFUSES, text, part=groups.get(change.address, "")
+            yield Problem.headed(
+                ProblemKind.KERNEL_REFUSES, text, subject=groups.get(change.address, "")
             )
 
     async def add(self, pools: Iterable[PoolSpec]) -> None:

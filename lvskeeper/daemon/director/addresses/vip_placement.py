@@ -24,8 +24,8 @@ from lvskeeper.kernel.system.namespace import ipvs_is_separate
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import format_address
 lazy from lvskeeper.units import Address
 
@@ -70,12 +70,15 @@ class VipPlacement:
         """The virtual addresses that an IPVS process added, for storage across restarts."""
         return self._owned.owned
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the changes that the kernel rejects."""
         for change in self._owned.rejected:
             address = format_address(change.address)
-            yield ProblemView.of(
-                ProblemKind.KERNEL_REFUSES, f"{change}: {change.reason}", change.hint, part=address
+            yield Problem.headed(
+                ProblemKind.KERNEL_REFUSES,
+                f"{change}: {change.reason}",
+                change.hint,
+                subject=address,
             )
 
     async def prepare(self, spec: DirectorSpec) -> None:

@@ -14,7 +14,8 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.kernel.ipvs.client import IpvsClient
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.views.director import IpvsProcessView
 
 
 class Job(NamedTuple):
@@ -63,6 +64,8 @@ class Component:
 
     REQUIRED: ClassVar = False
     """Whether a failure of :meth:`before_table` rejects the configuration, without a retry."""
+    DESCRIBES_ONLY_COUNTERS: ClassVar = False
+    """Whether no problem depends on :meth:`describe`, so that it runs only for a client."""
 
     def __init__(self, director: Director) -> None:
         self._director = director
@@ -96,7 +99,7 @@ class Component:
     async def check_tables(self) -> None:
         """Restore the feature's nftables tables or remove stale copies after a ruleset change."""
 
-    def problems(self) -> Iterable[ProblemView]:
+    def problems(self) -> Iterable[Problem]:
         """Return what does not work, besides failed steps and jobs."""
         return ()
 

@@ -15,8 +15,8 @@ from lvskeeper.kernel.system.sysctls import ROOT, Requirement, ensure, read_numb
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.events.sysctls import sysctl_event
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.sysctl_command import dotted, sysctl_command
 
 BUCKETS: Final = "net/netfilter/nf_conntrack_buckets"
@@ -97,11 +97,11 @@ class ConntrackSize:
             if finding.ok and (event := sysctl_event(finding)):
                 self._emit(event)
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield a problem if the table is too small."""
         if (found := self._too_small) is not None:
             command = sysctl_command({dotted(LIMIT): found.wanted})
-            yield ProblemView.of(
+            yield Problem.headed(
                 ProblemKind.CONNTRACK_SMALL,
                 f"its table has room for only {found.limit} connections",
                 f"Run `{command}`, on the host if lvskeeper runs in a container or a namespace. "

@@ -57,8 +57,8 @@ from lvskeeper.observe.events import fullnat as fullnat_events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.sysctls import sysctl_event
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.status.problems import view_problem
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problems.refusals import of_refusal
 from lvskeeper.sysctl_command import of_device
 from lvskeeper.units import Address
 
@@ -156,11 +156,11 @@ class ManagedSysctls:
         self.has_own_timeouts = True
         """Whether the kernel can give connections timeouts of their own."""
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the sysctls that have a wrong value, but not sysctls that this kernel lacks."""
         for event in self._problems.current:
             if isinstance(event, events.SysctlWrong):
-                yield view_problem(event)
+                yield of_refusal(event)
         yield from self._table_size.problems()
 
     def apply(self, spec: DirectorSpec, traits: Traits, connections: int = 0) -> bool:

@@ -12,8 +12,8 @@ from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 DAY: Final = 86_400.0
 MAX_CERTIFICATES: Final = 8
@@ -44,13 +44,13 @@ class CertificateExpiry:
             check: recent for check, recent in self._recent.items() if check in self._reported
         }
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the certificates that expire soon, until their servers no longer show them."""
         for (_, key, _), recent in self._recent.items():
             expires = min(recent)
             verb = "expires" if expires > time.time() else "has expired"
             text = f"the certificate of {key} {verb} at {_when(expires)}"
-            yield ProblemView.of(ProblemKind.CERTIFICATE_EXPIRES, text, part=str(key))
+            yield Problem.headed(ProblemKind.CERTIFICATE_EXPIRES, text, subject=str(key))
 
     def note(self, name: str, key: DestKey, checker: Checker, expires: float) -> None:
         """Process the expiry (Unix time) of the certificate that a check of *key* received."""

@@ -43,7 +43,7 @@ from lvskeeper.daemon.runtime.open_files import allow_open_files
 from lvskeeper.daemon.runtime.time_slice import TimeSlice, in_step
 from lvskeeper.daemon.runtime.unusable_tls_files import UnusableTlsFiles
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 from lvskeeper.probes.runner import ProbeRunner
 from lvskeeper.units import Address
 lazy from lvskeeper.daemon.director.checks.file_check import FileProber
@@ -118,7 +118,7 @@ class HealthLoop:
         self._unscanned: Iterator[Member] = iter(())
         self._scan_timer = self._loop.call_later(SILENCE_SCAN_INTERVAL, self._scan_for_silence)
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield what the checks have found besides their results."""
         yield from self._tls_files.problems()
         yield from self._expiry.problems()

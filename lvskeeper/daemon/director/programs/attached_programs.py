@@ -36,8 +36,9 @@ from lvskeeper.kernel.netlink.tc_codec import SIDES
 from lvskeeper.kernel.system.safe_paths import remove, write_file
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.programs import ProgramsRepaired
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.units import Address
 
 DEVICES_INTERVAL: Final = 1.0
@@ -56,6 +57,7 @@ SHARE: Final = 0.05
 class AttachedPrograms[P: ProgramSet](Component):
     """Loads the eBPF programs of a keyword, and attaches them in place of earlier ones."""
 
+    DESCRIBES_ONLY_COUNTERS = True
     PROGRAMS: type[P]
     UNAVAILABLE: Callable[[str, str], Event]
     """Creates the event that says why the programs do not work, from a reason and a hint."""
@@ -165,10 +167,10 @@ class AttachedPrograms[P: ProgramSet](Component):
                 await monitor.wait()
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         if self._problem is not None:
             text = f"`{self._object.keyword}` does not work: {self._problem.message}"
-            yield ProblemView.of(ProblemKind.KERNEL_REFUSES, text, self._problem.hint)
+            yield Problem.headed(ProblemKind.KERNEL_REFUSES, text, self._problem.hint)
         yield from self._retrying.failures
 
     @override

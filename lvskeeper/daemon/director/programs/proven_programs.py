@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Iterator, Mapping
-from typing import ClassVar, Final, override
+from typing import ClassVar, Final, NamedTuple, final, override
 
 from lvskeeper.core.fullnat.handshakes import FAILED, FAMILIES, PASSED, Bypasses, Proof, table_text
 from lvskeeper.core.ipvs.types import DestKey
@@ -14,16 +14,25 @@ from lvskeeper.kernel.nft.dumps import TableReader
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel_names import numbered
 from lvskeeper.observe.events import programs as events
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address
 
 POLL_INTERVAL: Final = 1.0
 MAX_POLL_INTERVAL: Final = 2.0
 """Longest time between two polls, in seconds, when thousands of servers make them slow."""
-_OTHER_WAY: Final = ProblemView.of(
-    ProblemKind.FEATURE_FAILS,
+
+
+@final
+class Cause(NamedTuple):
+    """Why packets miss the programs, and what to do."""
+
+    text: str
+    hint: str
+
+
+_OTHER_WAY: Final = Cause(
     "their packets use other devices than the route to the server names",
     "Look for policy routing, IPsec, or replies that arrive elsewhere; `lvskeeper trace` shows it.",
 )
@@ -42,7 +51,7 @@ class ProvenPrograms[P: ProgramSet](AttachedPrograms[P]):
         self._counted: Mapping[DestKey, bool] = {}
         self._lips: frozenset[Address] = frozenset()
         self._bypasses = Bypasses()
-        self._failing: dict[DestKey, ProblemView] = {}
+        self._failing: dict[DestKey, Cause] = {}
         """The cause for each server."""
 
     @override
@@ -58,7 +67,7 @@ class ProvenPrograms[P: ProgramSet](AttachedPrograms[P]):
         await asyncio.to_thread(self._table.restore)
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         yield from super().problems()
         yield from self._failures()
 
@@ -77,7 +86,7 @@ class ProvenPrograms[P: ProgramSet](AttachedPrograms[P]):
     def _on_way_changed(self) -> None:
         self._bypasses.on_repair()
 
-    def _foreseen(self) -> dict[DestKey, ProblemView]:
+    def _foreseen(self) -> dict[DestKey, Cause]:
         """Return the servers that are known to fail even before a client has tried them."""
         return {}
 
@@ -99,7 +108,7 @@ class ProvenPrograms[P: ProgramSet](AttachedPrograms[P]):
         before = set(self._failures())
         self._failing = {key: self._cause(key) for key in self._bypasses.servers} | self._foreseen()
         for failure in set(self._failures()) - before:
-            self._emit(events.ProgramsBypassed(self._object.keyword, failure.text, failure.hint))
+            self._emit(events.ProgramsBypassed(self._object.keyword, failure.text, failure.remedy))
         if before and not self._failing:
             self._emit(events.ProgramsPassed(self._object.keyword))
 
@@ -108,24 +117,22 @@ class ProvenPrograms[P: ProgramSet](AttachedPrograms[P]):
             failed = _counts(table, FAILED)
             return failed, _counts(table, PASSED) if failed or self._failing else {}
 
-    def _cause(self, server: DestKey) -> ProblemView:
+    def _cause(self, server: DestKey) -> Cause:
         if self._problem is not None:
-            return ProblemView.of(
-                ProblemKind.FEATURE_FAILS, self._problem.message, self._problem.hint
-            )
+            return Cause(self._problem.message, self._problem.hint)
         ways = self._ways.get(server.address, frozenset())
         found = (obstacle for obstacle in self._obstacles if obstacle.device in ways)
         return next(
-            (ProblemView.of(ProblemKind.FEATURE_FAILS, first.text, first.hint) for first in found),
+            (Cause(first.text, first.hint) for first in found),
             _OTHER_WAY,
         )
 
-    def _failures(self) -> Iterator[ProblemView]:
+    def _failures(self) -> Iterator[Problem]:
         for cause in dict.fromkeys(self._failing.values()):
             servers = sorted(str(key) for key, found in self._failing.items() if found == cause)
             text = f"connections to {in_words(servers)} {self.LOSS}: {cause.text}"
-            yield ProblemView.of(
-                ProblemKind.FEATURE_FAILS, text, cause.hint, keyword=self._object.keyword
+            yield Problem.headed(
+                ProblemKind.FEATURE_FAILS, text, cause.hint, heading=self._object.keyword
             )
 
 

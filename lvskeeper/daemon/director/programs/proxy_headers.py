@@ -20,15 +20,16 @@ from lvskeeper.core.health.spec import CheckSpec
 from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.daemon.director.base.component import Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
-from lvskeeper.daemon.director.programs.proven_programs import ProvenPrograms
+from lvskeeper.daemon.director.programs.proven_programs import Cause, ProvenPrograms
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.kernel.bpf.objects import PROXY_PROTOCOL
 from lvskeeper.kernel.bpf.proxy_protocol import ProxyPrograms
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.observe.events import programs as events
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.probes.proxy_mismatch import Mismatch, misses_header, refuses_header
 
 MAX_CONCURRENT_PROBES: Final = 32
@@ -36,8 +37,7 @@ MAX_CONCURRENT_PROBES: Final = 32
 RECHECK_INTERVAL: Final = 30.0
 """Seconds after which a server that disagrees is examined again, as it may have been repaired."""
 
-ON_DIRECTOR: Final = ProblemView.of(
-    ProblemKind.FEATURE_FAILS,
+ON_DIRECTOR: Final = Cause(
     "the server is this machine, so its packets pass no device",
     "Remove proxy_protocol there: such a server sees the client's address anyway.",
 )
@@ -127,11 +127,11 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
         }
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         yield from super().problems()
         for key, (found, _) in self._mismatches.items():
             text = f"real server {key}: {found.text}"
-            yield ProblemView.of(ProblemKind.PROXY_MISMATCH, text, found.hint, str(key))
+            yield Problem.headed(ProblemKind.PROXY_MISMATCH, text, found.hint, str(key))
 
     @override
     def jobs(self) -> Iterator[Job]:
@@ -173,7 +173,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                 self._probe(key, _Question(partial(refuses_header, key)))
 
     @override
-    def _foreseen(self) -> dict[DestKey, ProblemView]:
+    def _foreseen(self) -> dict[DestKey, Cause]:
         if LOOPBACK not in self._needed and self._problem is None:
             return {}
         return {

@@ -24,8 +24,8 @@ from lvskeeper.kernel.bpf.vip_check import VipCheckPrograms, give_marks
 from lvskeeper.kernel.netlink.tc_codec import INGRESS
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.programs import ProgramsBypassed, ProgramsPassed
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.run_once import run_checks
 
 MAX_CONCURRENT_PROBES: Final = 32
@@ -51,7 +51,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         self._marks: dict[ForwardingPath, int] = {}
         self._proven: tuple[Obstacle, ...] = ()
         """The obstacles that replies are known to get past on their way to the programs."""
-        self._hidden: ProblemView | None = None
+        self._hidden: Problem | None = None
         self._failed: asyncio.Queue[tuple[str, DestKey, Checker]] = asyncio.Queue()
 
     @override
@@ -80,7 +80,7 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
         yield Job("way of checks", self._probe_path, TRIAL_INTERVAL, when=self._director.is_steady)
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         yield from super().problems()
         if self._hidden is not None:
             yield self._hidden
@@ -121,13 +121,13 @@ class VipChecks(AttachedPrograms[VipCheckPrograms]):
                 self._on_way_changed()
             else:
                 text = f"checks go to the servers' own addresses: {obstacle.text}"
-                hidden = ProblemView.of(
-                    ProblemKind.FEATURE_FAILS, text, obstacle.hint, keyword=self._object.keyword
+                hidden = Problem.headed(
+                    ProblemKind.FEATURE_FAILS, text, obstacle.hint, heading=self._object.keyword
                 )
         if hidden != self._hidden:
             self._hidden, keyword = hidden, self._object.keyword
             self._emit(
-                ProgramsBypassed(keyword, hidden.text, hidden.hint)
+                ProgramsBypassed(keyword, hidden.text, hidden.remedy)
                 if hidden
                 else ProgramsPassed(keyword)
             )

@@ -19,9 +19,9 @@ from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, Virtua
 from lvskeeper.kernel.conntrack.unanswered import unanswered_syns
 from lvskeeper.kernel.netlink.rtnetlink import own_addresses
 from lvskeeper.observe.events.health import LipsCleared, LipsRefused
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.probes.from_lips import MAX_CONCURRENT_SERVERS, answers_director, failing_lips
 from lvskeeper.units import Address, format_address
 
@@ -55,18 +55,17 @@ class FullnatServers:
         return sorted(own_addresses(lip for lip in lips if len(lip) == len(server.address)))
 
 
-def refusals_of(verdicts: Mapping[DestKey, Mapping[Address, str]]) -> Iterator[ProblemView]:
+def refusals_of(verdicts: Mapping[DestKey, Mapping[Address, str]]) -> Iterator[Problem]:
     """Yield one problem for all servers that refuse the same LIPs in the same way."""
     servers: dict[tuple[str, str], list[str]] = {}
     for server, refused in sorted(verdicts.items()):
         if refused:
             servers.setdefault(_in_words(refused), []).append(str(server))
     for (lips, error), names in servers.items():
-        yield ProblemView.of(
+        yield Problem.headed(
             ProblemKind.LIPS_REFUSED,
             f"the director reaches {in_words(names)} from its own address, but not from {lips}: "
             f"{error}",
-            LipsRefused.CURE,
         )
 
 
@@ -114,7 +113,7 @@ class RefusedLips(Component):
         )
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         for server, test in self._tests.items():
             for problem in refusals_of({server: test.refused}):
                 yield replace(problem, part=str(server))

@@ -14,8 +14,8 @@ from lvskeeper.daemon.director.rules.service_paths import find_blocking, needs_t
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus, OperatorError
-from lvskeeper.kernel.nft.client import Generation
 from lvskeeper.kernel.nft.firewalls import read_firewalls
+from lvskeeper.kernel.nft.generation import Generation
 from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.observe.events import fullnat as events
 from lvskeeper.observe.views.director import IpvsProcessView

@@ -40,9 +40,10 @@ from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.conntrack.client import ConntrackClient
 from lvskeeper.kernel.conntrack.table_size import SMALL_TABLE
-from lvskeeper.kernel.nft.client import Nft, NftTimeoutError, table_handle
+from lvskeeper.kernel.nft.client import Nft, NftTimeoutError
 from lvskeeper.kernel.nft.cookie_sets import read_answered, read_floods
 from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.generation import table_handle
 from lvskeeper.kernel.nft.guard_table import RulesetGuard
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.kernel_names import numbered

@@ -16,8 +16,8 @@ from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.observe.events.syn_cookies import SynProxyMismatch
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 _TOO_HIGH: Final = "clients may send more than the server has room for"
 _TOO_LOW: Final = "windows look smaller to clients than they are, which limits throughput"
@@ -37,11 +37,11 @@ class ServerTcpOptions:
         self._fresh: set[str] = set()
         """Virtual servers that have changed since the last :meth:`measured`."""
         self._mismatches = ReportedProblems[SynProxyMismatch]()
-        self._harms = ReportedProblems[ProblemView]()
+        self._harms = ReportedProblems[Problem]()
         self.changed = False
         """Whether any options have changed since the last :meth:`measured`."""
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the options that promise clients more than a server offers; less only slows."""
         return self._harms.current
 
@@ -123,13 +123,13 @@ class ServerTcpOptions:
             self._emit(event)
 
 
-def _as_problem(event: SynProxyMismatch) -> ProblemView:
+def _as_problem(event: SynProxyMismatch) -> Problem:
     name = event.virtual_server
     text = (
         f"{name} promises {event.option} {event.promised}, and its servers offer {event.offered}: "
         f"{event.consequence}"
     )
-    return ProblemView.of(ProblemKind.SERVICE_IN_DOUBT, text, event.CURE, name, keyword="syn_proxy")
+    return Problem.headed(ProblemKind.SERVICE_IN_DOUBT, text, event.CURE, name, heading="syn_proxy")
 
 
 def _distinct(values: Iterable[int]) -> tuple[int, ...]:

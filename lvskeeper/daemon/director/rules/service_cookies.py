@@ -22,7 +22,8 @@ from lvskeeper.daemon.specs.needed_programs import need_of
 from lvskeeper.kernel.bpf.objects import SYN_COOKIES
 from lvskeeper.kernel.bpf.syn_cookies import Answer
 from lvskeeper.observe.events import syn_cookies as events
-from lvskeeper.observe.views.director import CookiesView, IpvsProcessView, ProblemView
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.views.director import CookiesView, IpvsProcessView
 from lvskeeper.units import format_duration
 
 POLL_INTERVAL: Final = 1.0
@@ -65,7 +66,7 @@ class ServiceCookies(Component):
         self._update_xdp()
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         return self._xdp.problems()
 
     @override

@@ -15,8 +15,8 @@ from lvskeeper.kernel.netlink.rtnetlink import RouteClient
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK, Link
 from lvskeeper.observe.events import syn_cookies as events
 from lvskeeper.observe.logs.render import Emit
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 _MAC_SIZE: Final = 6
 
@@ -39,11 +39,11 @@ class XdpAnswers:
         """Return by service how many SYNs XDP has answered."""
         return self._program.answered() if self._program else {}
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield what keeps XDP from helping in the present flood."""
         for event in self._problems.current:
             text = f"nftables answers a SYN flood without XDP: {event.reason}"
-            yield ProblemView.of(
+            yield Problem.headed(
                 ProblemKind.KERNEL_REFUSES, text, "`syn_proxy_xdp no` does without it"
             )
 

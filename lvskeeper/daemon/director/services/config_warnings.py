@@ -18,8 +18,8 @@ from lvskeeper.daemon.specs.director import (
 from lvskeeper.kernel.system.sysctls import ROOT, read_number
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.fullnat import LocalAddressGap, OptionsPassedOver
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 RESERVED: Final = "net/ipv4/vs/reserve_core"
 """The sysctl with the number of CPUs that carry no traffic; third-generation FULLNAT only."""
@@ -73,13 +73,13 @@ def config_warnings(
     return [*_missing_addresses(spec, dialect, online, reserved), *unsupported_options(spec)]
 
 
-def address_gaps(warnings: Iterable[Event]) -> Iterator[ProblemView]:
+def address_gaps(warnings: Iterable[Event]) -> Iterator[Problem]:
     """Yield a problem for each of the *warnings* with which clients are refused."""
     for gap in warnings:
         if isinstance(gap, LocalAddressGap):
             text = f"{gap.service} refuses clients: there is no LIP for {gap.missing}"
             kind = ProblemKind.SERVICE_IN_DOUBT
-            yield ProblemView.of(kind, text, gap.CURE, gap.service, keyword="local_address_group")
+            yield Problem.headed(kind, text, gap.CURE, gap.service, heading="local_address_group")
 
 
 def _missing_addresses(

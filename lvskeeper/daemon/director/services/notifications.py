@@ -38,7 +38,7 @@ from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.notify import NotifyProblem
 from lvskeeper.observe.logs.render import Emit
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 from lvskeeper.units import format_duration
 
 MAX_RUNNING: Final = 8
@@ -65,7 +65,7 @@ class DirectorNotifier:
         self._waiting: list[Callable[[], None]] | None = None
         """Scripts, pipe lines and mails that wait for :meth:`release`, in order."""
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield what is wrong with the pipes."""
         return self._pipes.problems()
 

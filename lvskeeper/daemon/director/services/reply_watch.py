@@ -13,7 +13,7 @@ from lvskeeper.core.ipvs.silence import Found, SilenceDetector, Traffic
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Protocol, ServiceKey
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import DUMP_SEQUENCE
-from lvskeeper.kernel.ipvs.proc import has_several_clients
+from lvskeeper.kernel.ipvs.proc import has_closed_lately, has_several_clients
 from lvskeeper.kernel.network.reverse_path import ReversePathWatch
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.logs.render import Emit
@@ -125,9 +125,13 @@ class ReplyWatch:
     async def find_silent_servers(self) -> None:
         """Decide which real servers leave clients without a reply, and report changes."""
         now = time.monotonic()
-        for candidate in list(self._detector.candidates(now)):
+        for candidate, traffic in list(self._detector.candidates(now)):
             server = _server_key(*candidate)
-            several = await asyncio.to_thread(has_several_clients, server)
+            # The counters cannot tell a very short request and answer from a repeated handshake.
+            serves = traffic.replied and await asyncio.to_thread(
+                has_closed_lately, server, now - traffic.since
+            )
+            several = not serves and await asyncio.to_thread(has_several_clients, server)
             self._detector.on_clients(candidate, several=several)
         before = self._silent
         self._silent = {

@@ -6,6 +6,7 @@ import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
+from itertools import batched
 from operator import add
 from typing import Final, NamedTuple, final
 
@@ -54,6 +55,8 @@ from lvskeeper.units import format_address, format_duration
 
 MAX_MEASURED: Final = 16
 """Limits on reading the connections of servers: services per group, virtual servers at a time."""
+MAX_NAMED: Final = 20
+"""Real servers in one event; syslog may cut a line after 1,024 bytes."""
 
 
 @final
@@ -273,7 +276,12 @@ class VirtualServers:
         }
 
     async def adopt(
-        self, spec: DirectorSpec, table: IpvsTable, past: Mapping[str, LastKnownHealth]
+        self,
+        spec: DirectorSpec,
+        table: IpvsTable,
+        past: Mapping[str, LastKnownHealth],
+        *,
+        is_reload: bool = False,
     ) -> Adoption:
         """Replace the virtual servers by those in *spec*; return what that changes.
 
@@ -321,12 +329,31 @@ class VirtualServers:
             await time_slice.yield_if_used()
         items = {virtual.spec.name: virtual for virtual in made}
         leaving = [item for name, item in self._items.items() if name not in items]
+        if is_reload:
+            await self._log_changes(items)
         groups = local_pools(spec)
         changed = self._changed_by(items, groups)
         self._items, self._groups, self._by_name, self._up = items, groups, {}, {}
         self._stirred = {name for name, item in items.items() if item.spec.slow_start}
         self._changed.clear()
         return Adoption(leaving, changed)
+
+    async def _log_changes(self, items: Mapping[str, VirtualServerState]) -> None:
+        """Log which real servers come and go when *items* replace the virtual servers."""
+        time_slice = TimeSlice()
+        for name in {**self._items, **items}:
+            before, after = self._items.get(name), items.get(name)
+            if before is after:
+                continue
+            old, new = (item.pool.servers if item else {} for item in (before, after))
+            for event, has, lacks in (
+                (events.RealServersRemoved, old, new),
+                (events.RealServersAdded, new, old),
+            ):
+                names = (str(key) for key in has if key not in lacks)
+                for part in batched(names, MAX_NAMED, strict=False):
+                    self._emit(event(name, ", ".join(part)))
+            await time_slice.yield_if_used()
 
     def _changed_by(
         self, items: Mapping[str, VirtualServerState], groups: LocalPools

@@ -24,8 +24,9 @@ from lvskeeper.kernel.ipvs.sync_socket import SyncSocket, target_of
 from lvskeeper.kernel.netlink.rtnetlink import index_of
 from lvskeeper.kernel.system.sysctls import COPIES, read_number
 from lvskeeper.observe.events import vrrp as events
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import IpvsProcessView, ProblemView
+from lvskeeper.observe.views.director import IpvsProcessView
 
 BOTH: Final = frozenset(SyncState)
 INTERVAL: Final = 1.0
@@ -181,22 +182,22 @@ class IpvsSync(Component):
         return replace(view, sync_daemons=self.running, tcp_timeout=timeout)
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         if self._link is not None and self._link.is_partial:
-            yield ProblemView.of(
+            yield Problem.headed(
                 ProblemKind.FEATURE_FAILS,
                 "the peer may lack idle connections of IPVS: listing them took too long",
                 "Each gets there with its next packet. Linux 6.14 lists them faster.",
-                keyword="state_sync",
+                heading="state_sync",
             )
         if self._serves_without_sending():
-            yield ProblemView.of(
+            yield Problem.headed(
                 ProblemKind.FEATURE_FAILS,
                 "a move would cut the connections that only IPVS knows: the sync daemon follows an "
                 "instance of which this director is not master",
                 "Give `lvs_sync_daemon` its present `id` and no instance, so that it runs in both "
                 "directions. net.ipv4.vs.backup_only must be 0 for that.",
-                keyword="state_sync",
+                heading="state_sync",
             )
 
     def _serves_without_sending(self) -> bool:

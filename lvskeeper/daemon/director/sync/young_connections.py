@@ -27,8 +27,8 @@ from lvskeeper.kernel.conntrack import client as ct
 from lvskeeper.kernel.conntrack.labels import LabelledEntry, Labels, paced
 from lvskeeper.kernel.conntrack.listeners import count_listeners
 from lvskeeper.kernel.network.forged_segments import signal_table
-from lvskeeper.kernel.nft.client import table_handle
 from lvskeeper.kernel.nft.dumps import TableReader
+from lvskeeper.kernel.nft.generation import table_handle
 from lvskeeper.kernel.nft.own_flows import Flow
 from lvskeeper.kernel.nft.small_table import SmallTable
 from lvskeeper.kernel.system.sysctls import EVENTS, TIME_WAIT, read_number
@@ -48,6 +48,8 @@ SEARCH_INTERVAL: Final = 1.0
 @final
 class YoungConnections(Component):
     """Keeps the table of ``copy_after``, and sweeps its set."""
+
+    DESCRIBES_ONLY_COUNTERS = True
 
     def __init__(
         self, director: Director, may_wait: Callable[[], bool], may_hide: Callable[[], bool]

@@ -40,7 +40,7 @@ from lvskeeper.kernel.netlink.rtnetlink_monitor import (
 from lvskeeper.kernel.network.ipv6 import has_ipv6
 from lvskeeper.observe.events import vrrp as vrrp_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.status.problems import ProblemEvent
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.units import NO_ADDRESS, Address, format_address
 
@@ -143,7 +143,7 @@ class InterfaceMonitor(Component):
         self._named_sources = {config.spec.key: config.spec.source for config in configs}
 
     @override
-    def problems(self) -> Iterator[ProblemEvent]:
+    def problems(self) -> Iterator[Problem]:
         return chain(self._vips.problems, self._vmacs.problems)
 
     @override

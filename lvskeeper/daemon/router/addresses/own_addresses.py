@@ -8,8 +8,8 @@ from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.kernel.netlink.rtnetlink_codec import IFA_F_NODAD, PresentAddress
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address, is_link_local
 
 _HINT: Final = (
@@ -83,14 +83,14 @@ class VirtualAddresses:
         return not (is_of_vrrp or is_link_local(present.address))
 
 
-def why_kept(held: HeldAddress) -> ProblemView:
+def why_kept(held: HeldAddress) -> Problem:
     """Return the problem of a virtual address that :meth:`VirtualAddresses.strays` keeps."""
     text = (
         f"{held.text} is the only address of {held.device}, and lvskeeper has not added it, "
         "so it stays there until this director has been master"
     )
-    return ProblemView.of(
-        ProblemKind.FEATURE_FAILS, text, _HINT.format(held), keyword="virtual_ipaddress"
+    return Problem.headed(
+        ProblemKind.FEATURE_FAILS, text, _HINT.format(held), heading="virtual_ipaddress"
     )
 
 

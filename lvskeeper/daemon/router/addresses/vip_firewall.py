@@ -12,7 +12,7 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.nft.vip_firewall import VipFirewall
 from lvskeeper.kernel.nft.watch import RulesetWatch
 from lvskeeper.observe.events import catalogue as events
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 
 POLL_INTERVAL: Final = 1.0
 """Seconds between two checks of the ruleset without a notification, and between two repairs."""
@@ -35,7 +35,7 @@ class VipFirewallManager(Component):
         """Whether the table could not be changed to :attr:`_wanted`."""
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         return self._retrying.failures
 
     @override

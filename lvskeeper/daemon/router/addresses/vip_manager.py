@@ -28,8 +28,9 @@ from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import Refusal, RouteClient, forbidden
 from lvskeeper.observe.events import vips as vip_events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
-from lvskeeper.observe.status.problems import ProblemEvent
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problem_kinds import ProblemKind
+from lvskeeper.observe.problems.refusals import of_refusal
 from lvskeeper.units import Address, format_duration
 
 STATIC: Final = "static"
@@ -68,7 +69,8 @@ class VipManager:
         """Owners whose addresses, routes and rules are installed and were reported."""
         self._spec = RouterSpec()
         self._virtual = VirtualAddresses(self._spec)
-        self._kept = ReportedProblems[ProblemView]()
+        self._not_stored: tuple[Problem, ...] = ()
+        self._kept = ReportedProblems[Problem]()
         self._unnoted: set[Address] = set()
         """The kept strays, which the state file must list only once an instance holds them."""
         self._restored: dict[str, float] = {}
@@ -80,9 +82,9 @@ class VipManager:
         self._fence: asyncio.TimerHandle | None = None
 
     @property
-    def problems(self) -> Iterator[ProblemEvent]:
-        """Everything that the kernel currently refuses, and the strays that stay."""
-        return chain(self._problems.current, self._kept.current)
+    def problems(self) -> Iterator[Problem]:
+        """Everything that the kernel currently refuses, the strays that stay, and a full disk."""
+        return chain(map(of_refusal, self._problems.current), self._kept.current, self._not_stored)
 
     def prepare(self, spec: RouterSpec, *, first: bool) -> None:
         """Apply *spec*; the *first* time, remove what an earlier router left."""
@@ -129,12 +131,13 @@ class VipManager:
             self._installer.note(self._possible(spec), owned, devices_of(spec))
         except OSError as error:
             # Continue, because the state file only helps a later router to clean up.
-            self._emit(
-                UpkeepFailed(
-                    f"the runtime directory cannot be written: {error.strerror}",
-                    "It must be writable and have room; /run is usual.",
-                )
-            )
+            text = f"the runtime directory cannot be written: {error.strerror}"
+            remedy = "It must be writable and have room; /run is usual."
+            if not self._not_stored:
+                self._emit(UpkeepFailed(text, remedy))
+            self._not_stored = (Problem.headed(ProblemKind.FILE_UNUSABLE, text, remedy),)
+        else:
+            self._not_stored = ()
 
     @property
     def left_behind(self) -> bool:
@@ -285,7 +288,7 @@ class VipManager:
         """
         strays, kept = self._virtual.strays(self._links, self._installer.addresses, self._unnoted)
         for problem in self._kept.update(None, {str(held): why_kept(held) for held in kept}):
-            self._emit(UpkeepFailed(problem.text, problem.hint))
+            self._emit(UpkeepFailed(problem.text, problem.remedy))
         try:
             gone = self._installer.remove_strays(strays)
         except OperatorError as error:
@@ -427,6 +430,8 @@ class VipManager:
         refused. An IPv6 address that exists with another prefix length is accepted each time, but
         does not change.
         """
+        if self._not_stored:
+            self._note()
         before, self._tried = self._tried, {}
         unsure = self._installer.take_unanswered()
         for owner, held in [*self._installer.held.items()]:

@@ -22,7 +22,8 @@ from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.catalogue import SysctlWrong
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.sysctls import sysctl_event
-from lvskeeper.observe.status.problems import ProblemEvent
+from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.problems.refusals import of_refusal
 from lvskeeper.units import NO_ADDRESS, Address
 
 KINDS: Final = frozenset({"macvlan", "ipvlan"})
@@ -56,10 +57,10 @@ class VmacManager:
         """Devices that cannot be created, for example because another device has their name."""
 
     @property
-    def problems(self) -> Iterator[ProblemEvent]:
-        """The events for everything that the kernel currently refuses."""
+    def problems(self) -> Iterator[Problem]:
+        """Everything that the kernel currently refuses."""
         kinds = events.VipRefused, SysctlWrong  # the others report a repair
-        return (event for event in self._problems.current if isinstance(event, kinds))
+        return (of_refusal(event) for event in self._problems.current if isinstance(event, kinds))
 
     def prepare(self, spec: RouterSpec, *, left: Iterable[str] = ()) -> bool:
         """Create the devices of *spec* and delete all others; return whether anything changed.

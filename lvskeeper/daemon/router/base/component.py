@@ -28,7 +28,7 @@ from lvskeeper.daemon.scripts.runner import ScriptRunner
 from lvskeeper.daemon.specs.router import InstanceConfig, RouterSpec
 from lvskeeper.daemon.tracking.check_client import CheckClient
 from lvskeeper.observe.events.event import Event
-from lvskeeper.observe.status.problems import ProblemEvent
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 
 type DirectorMessage = DirectorHeartbeat | ServiceStates | Readiness
@@ -135,7 +135,7 @@ class Component(Listener):
 
     # -- status
 
-    def problems(self) -> Iterable[ProblemEvent]:
+    def problems(self) -> Iterable[Problem]:
         """Return what does not work."""
         return ()
 

@@ -22,14 +22,10 @@ from lvskeeper.daemon.runtime.kernel_file import KernelFile
 from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events import operator as events
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import (
-    HandedInstance,
-    HandoverProgressView,
-    HandoverView,
-    ProblemView,
-)
+from lvskeeper.observe.views.director import HandedInstance, HandoverProgressView, HandoverView
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.units import escape_controls, format_address, stored
 
@@ -81,7 +77,7 @@ class HandoverOrders(Component):
         saved = self._file.load()
         self._orders = dict(saved.orders) if saved and saved.form == FORM else {}
         self._order_of: dict[InstanceKey, Order] = {}
-        self._problem: ProblemView | None = None
+        self._problem: Problem | None = None
         """Why the orders are not stored."""
 
     @override
@@ -94,7 +90,7 @@ class HandoverOrders(Component):
             self._store()
 
     @override
-    def problems(self) -> Iterable[ProblemView]:
+    def problems(self) -> Iterable[Problem]:
         return filter(None, [self._problem])
 
     @override
@@ -247,8 +243,8 @@ class HandoverOrders(Component):
             self._file.save(form=FORM, orders=self._orders)
         except OperatorError as error:
             text = f"a restart would not keep the last order: {error.message}"
-            self._problem = ProblemView.of(
-                ProblemKind.FEATURE_FAILS, text, error.hint, keyword="handover"
+            self._problem = Problem.headed(
+                ProblemKind.FEATURE_FAILS, text, error.hint, heading="handover"
             )
         else:
             self._problem = None

@@ -20,8 +20,8 @@ from lvskeeper.daemon.router.links.transport import Transport
 from lvskeeper.daemon.runtime.cluster_token import read_token
 from lvskeeper.daemon.specs.router import RouterSpec, WatchConfig
 from lvskeeper.errors import OperatorError
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address
 
 KEYWORD: Final = "watch_links"
@@ -38,7 +38,7 @@ class Heartbeats:
         self._transport: Final = Transport(shared.links, self._on_message)
         self._config: WatchConfig | None = None
         self.watch: LinkWatch | None = None
-        self.problem: ProblemView | None = None
+        self.problem: Problem | None = None
         """Why heartbeats cannot be sent or received."""
         self.unsigned_at = -inf
         """When a peer last sent a heartbeat that was not signed with the token."""
@@ -78,8 +78,8 @@ class Heartbeats:
             self._token = read_token(self._config.token_file)
             self._transport.open()
         except OperatorError as error:
-            self.problem = ProblemView.of(
-                ProblemKind.FEATURE_FAILS, error.message, error.hint, keyword=KEYWORD
+            self.problem = Problem.headed(
+                ProblemKind.FEATURE_FAILS, error.message, error.hint, heading=KEYWORD
             )
         else:
             self.problem = None

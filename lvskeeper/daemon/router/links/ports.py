@@ -5,8 +5,8 @@ from typing import Final, final, override
 
 from lvskeeper.daemon.router.base.component import Component, Shared
 from lvskeeper.kernel.network.link_kinds import port_problem
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 
 
 @final
@@ -18,8 +18,8 @@ class Ports(Component):
         self._links: Final = shared.links
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         for key, runtime in self._instances.runtimes.items():
             link = self._links.link(key.interface)
             if link and (found := port_problem(link, self._links.name(link.bridge))):
-                yield ProblemView.of(ProblemKind.ADVERTS_BLOCKED, *found, runtime.name)
+                yield Problem.headed(ProblemKind.ADVERTS_BLOCKED, *found, runtime.name)

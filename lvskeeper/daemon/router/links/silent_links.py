@@ -13,9 +13,9 @@ from lvskeeper.daemon.specs.router import RouterSpec
 from lvskeeper.observe.events import links as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.text_table import in_words
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import InstanceView, LinkView, RouterView
 from lvskeeper.units import format_address, format_duration
 lazy from lvskeeper.core.vrrp.links.link import Link
@@ -30,7 +30,7 @@ _CHECK_FILTERS: Final = "look for a silent link, and for a firewall that drops I
 
 
 class _Finding(NamedTuple):
-    problem: ProblemView
+    problem: Problem
     began: Event
     ended: Event | None = None
 
@@ -70,7 +70,7 @@ class SilentLinks(Component):
             self._heartbeats.leave()
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         return (finding.problem for finding in self._findings.values())
 
     @override
@@ -86,7 +86,7 @@ class SilentLinks(Component):
         """Report what has begun or ended."""
         found: dict[object, _Finding] = {**dict(self._in_groups())}
         if self._heartbeats is not None and (problem := self._heartbeats.problem) is not None:
-            found[problem.text] = _Finding(problem, UpkeepFailed(problem.text, problem.hint))
+            found[problem.text] = _Finding(problem, UpkeepFailed(problem.text, problem.remedy))
         if (watch := self._watch) is not None:
             found.update(self._of_links(watch, now))
             found.update(self._of_copies(watch, now))
@@ -124,7 +124,7 @@ class SilentLinks(Component):
         name, where = self._instances.runtimes[key].name, key.interface or "any interface"
         text = f"instance {name} receives no adverts on {where}, although {why}"
         return _Finding(
-            ProblemView.of(ProblemKind.ADVERTS_MISSING, text, _CHECK_FILTERS, name),
+            Problem.headed(ProblemKind.ADVERTS_MISSING, text, _CHECK_FILTERS, name),
             events.VrrpAdvertsMissing(name, where, why),
             events.VrrpAdvertsBack(name, where),
         )
@@ -139,7 +139,7 @@ class SilentLinks(Component):
                     text = f"no heartbeats pass to and from {name} on {link.name}: {result}"
                     hint = f"check the switch port, VLAN and bridge of {link.name} on {suspect}"
                     yield (link.name, name), _Finding(
-                        ProblemView.of(ProblemKind.SILENT_LINK, text, hint),
+                        Problem.headed(ProblemKind.SILENT_LINK, text, hint),
                         events.VrrpLinkSilent(link.name, name, result),
                         events.VrrpLinkBack(link.name, name),
                     )  # fmt: skip

@@ -15,7 +15,7 @@ from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shar
 from lvskeeper.daemon.router.reports.notifier import VrrpNotifier
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.views.router import InstanceView
 
 SCRIPT_TIMEOUT: Final = 2.0
@@ -129,7 +129,7 @@ class Notifications(Component):
             notify()
 
     @override
-    def problems(self) -> Iterable[ProblemView]:
+    def problems(self) -> Iterable[Problem]:
         return self._notifier.problems()
 
     @override

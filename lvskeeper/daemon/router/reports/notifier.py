@@ -27,8 +27,8 @@ from lvskeeper.daemon.specs.common import Script
 from lvskeeper.daemon.specs.router import Notifies, RouterSpec
 from lvskeeper.observe.events import notify as notify_events
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import NotifyRunView
 
 type Kind = Literal["INSTANCE", "GROUP"]
@@ -320,7 +320,7 @@ class VrrpNotifier:
             for keyword, (result, output, ended) in self._runs.get(subject, {}).items()
         )
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield the scripts of each master that have failed, and what is wrong with a pipe."""
         yield from self._pipes.problems()
         subjects = [(f"instance {name}", name) for name in self._last]
@@ -329,7 +329,7 @@ class VrrpNotifier:
             for keyword, how in self._failures.get(subject, {}).items():
                 if how:
                     text = f"{keyword} of {subject} has failed, and is not run again: {how}"
-                    yield ProblemView.of(ProblemKind.NOTIFY_FAILED, text, part=instance)
+                    yield Problem.headed(ProblemKind.NOTIFY_FAILED, text, subject=instance)
 
 
 def _scripted(spec: RouterSpec) -> set[tuple[str, Notifies]]:

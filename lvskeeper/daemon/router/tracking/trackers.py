@@ -14,8 +14,8 @@ from lvskeeper.daemon.tracking import events as news
 from lvskeeper.daemon.tracking.scripts import TrackedScripts
 from lvskeeper.daemon.tracking.trackers import Tracking
 from lvskeeper.observe.events import vrrp as vrrp_events
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.observe.views.router import TrackView
 from lvskeeper.units import format_duration
 
@@ -60,10 +60,10 @@ class Trackers(Component):
         return self._tracking.is_doubted(track, now)
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         for name, reason in self._client.unrun.items():
             text = f"{name} cannot run: {reason}"
-            yield ProblemView.of(ProblemKind.CHECK_CANNOT_RUN, text, part=name)
+            yield Problem.headed(ProblemKind.CHECK_CANNOT_RUN, text, subject=name)
 
     @override
     def describe_track(self, track: TrackId, view: TrackView) -> TrackView:

@@ -25,9 +25,9 @@ from lvskeeper.daemon.specs.router import RouterSpec, TrackedCheck
 from lvskeeper.kernel.network.listeners import listeners
 from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events.vips import VipNotServed, VipPortGone
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.observe.status.check_advice import vip_advice
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import Address, format_address, is_link_local, parse_address
 
 READ_INTERVAL: Final = 15.0
@@ -129,7 +129,7 @@ class VipPorts(Component):
                 self._probe(checked)
 
     @override
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         if (now := self._loop.time()) - self._read_at > MAX_AGE:
             self._read(now)
         for event in self._findings():
@@ -141,7 +141,7 @@ class VipPorts(Component):
                 kind = ProblemKind.VIP_PORT_GONE
                 text = f"nothing listens on {event.port} at {event.address} any more"
                 hint = ""
-            yield ProblemView.of(kind, text, hint, name, keyword=f"instance {name}")
+            yield Problem.headed(kind, text, hint, name, heading=f"instance {name}")
 
     def _read(self, now: float) -> None:
         """Read the listening sockets, and find what they leave open."""

@@ -14,8 +14,8 @@ from lvskeeper.daemon.router.vrrp.instances import Instances
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events import vrrp as events
 from lvskeeper.observe.events.event import Event
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import NO_ADDRESS, Address, address_text
 
 MAX_SENDERS: Final = 4
@@ -114,7 +114,7 @@ class AdvertFilter:
         if self._is_new(socket, error.message):
             self._emit(events.VrrpSocketFailed(socket.device or "any", error.message, error.hint))
 
-    def problems(self, now: float) -> Iterator[ProblemView]:
+    def problems(self, now: float) -> Iterator[Problem]:
         """Yield a problem for each other master of an instance whose adverts do not count."""
         for key, runtime in self._instances.runtimes.items():
             for advert, reject in self._rejected.get(key, {}).values():
@@ -124,8 +124,8 @@ class AdvertFilter:
                     kind, keyword = ProblemKind.FEATURE_FAILS, "virtual_router_id"
                     if found.is_peer:
                         kind, keyword = ProblemKind.ADVERTS_REJECTED, ""
-                    yield ProblemView.of(
-                        kind, found.text, found.hint, runtime.name, keyword=keyword
+                    yield Problem.headed(
+                        kind, found.text, found.hint, runtime.name, heading=keyword
                     )
         elsewhere = {
             (socket, address): advert.packet
@@ -137,7 +137,7 @@ class AdvertFilter:
             for held in runtime.addresses:
                 if packet := elsewhere.get((runtime.socket_key, held.address)):
                     found = of_other_vrid(runtime.name, runtime.key.vrid, packet, held.address)
-                    yield ProblemView.of(
+                    yield Problem.headed(
                         ProblemKind.ADVERTS_REJECTED, found.text, found.hint, runtime.name
                     )
                     break

@@ -18,8 +18,8 @@ from lvskeeper.daemon.router.vrrp.listener import LinkHeartbeats
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import VrrpSendFailed
+from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
-from lvskeeper.observe.views.director import ProblemView
 from lvskeeper.units import NO_ADDRESS, Address
 
 
@@ -110,14 +110,14 @@ class AdvertSender:
         messages = runtime.encoder.messages(source, priority, time.time())
         return self._sockets.send(runtime, source, messages, leaving=True, from_below=True).has_left
 
-    def problems(self) -> Iterator[ProblemView]:
+    def problems(self) -> Iterator[Problem]:
         """Yield why a master cannot send its adverts to any destination."""
         for key in filter(self._instances.is_master, self._election.mute):
             outgoing = self._outgoing[key]
             if failure := outgoing.failure:
                 name = outgoing.runtime.name
                 text = f"instance {name}: {failure.message}"
-                yield ProblemView.of(ProblemKind.ADVERTS_BLOCKED, text, failure.hint, name)
+                yield Problem.headed(ProblemKind.ADVERTS_BLOCKED, text, failure.hint, name)
 
     def try_again(self, key: InstanceKey) -> bool:
         """Return whether *key* can send again, using a test packet that all routers ignore."""

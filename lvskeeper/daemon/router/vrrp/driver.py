@@ -36,7 +36,7 @@ from lvskeeper.kernel.network.vrrp_socket import Receiver
 from lvskeeper.kernel.system.older_kernels import time_since_boot
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.vrrp import RouterResumed
-from lvskeeper.observe.views.director import ProblemView
+from lvskeeper.observe.problem import Problem
 from lvskeeper.units import Address
 
 MAX_TICK_INTERVAL: Final = 1.0
@@ -99,7 +99,7 @@ class VrrpDriver:
         """Show each advert to *heartbeats*."""
         self._heartbeats = heartbeats
 
-    def problems(self, now: float) -> Iterator[ProblemView]:
+    def problems(self, now: float) -> Iterator[Problem]:
         """Yield what is wrong with the packets that arrive, and why adverts cannot be sent."""
         yield from self._filter.problems(now)
         yield from self._sender.problems()

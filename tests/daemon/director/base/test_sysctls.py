@@ -267,8 +267,8 @@ def test_a_size_that_is_set_later_stays_and_is_a_problem_if_it_is_small(tmp_path
         assert tree.read(LIMIT) == limit
         assert tree.reported() == [fullnat_events.ConntrackSmall(*it) for it in logged]
     (problem,) = tree.keeper.problems()
-    assert problem.keyword, "without one, each reload would count it as a failed change"
-    assert "sysctl -w net.netfilter.nf_conntrack_max=400000" in problem.hint
+    assert problem.kind == "conntrack_small", "a reload counts kernel_refuses as a failed change"
+    assert "sysctl -w net.netfilter.nf_conntrack_max=400000" in problem.remedy
 
 
 def test_a_written_size_takes_the_place_of_the_computed_one(tmp_path, monkeypatch) -> None:

@@ -78,7 +78,7 @@ def test_it_is_a_problem_until_the_server_no_longer_shows_it_or_the_check_is_gon
     watch, checker = CertificateExpiry(lambda _event: None), Checker(SPEC, 0.0)
     watch.note("web", KEY, checker, time.time() + DAY)
     for _ in range(MAX_CERTIFICATES):  # it may use several in turn
-        assert [problem.part for problem in watch.problems()] == [str(KEY)]
+        assert [problem.subject for problem in watch.problems()] == [str(KEY)]
         watch.note("web", KEY, checker, time.time() + 400 * DAY)
     assert not [*watch.problems()]
     watch.note("web", KEY, checker, time.time() - DAY)

@@ -56,7 +56,7 @@ def test_cpus_without_a_lip_are_reported_on_the_third_generation(tmp_path: Path)
 
 def test_such_a_gap_is_a_problem_of_its_service(tmp_path: Path) -> None:
     (problem,) = address_gaps(config_warnings(spec_of("203.0.113.4"), Dialect.FORK_V3, 2, tmp_path))
-    assert (problem.kind, problem.part) == ("service_in_doubt", "tcp 192.0.2.10:80")
+    assert (problem.kind, problem.subject) == ("service_in_doubt", "tcp 192.0.2.10:80")
 
 
 def test_reserved_cpus_need_no_lip(tmp_path: Path) -> None:

@@ -20,24 +20,32 @@ class Refresh:
         self._max_pause: Final = max_pause
         self._work: Final = work
         self._task: asyncio.Task[None] | None = None
-        self._due = self._awaited_until = -inf
+        self._began = self._ended = -inf
+
+    def start(self, share: float = SHARE) -> None:
+        """Start the work, unless it runs, or would then take more than *share* of the time."""
+        now = time.monotonic()
+        if self._task is not None:
+            due = self._began + (self._ended - self._began) / share
+            if not self._task.done() or now < min(due, self._ended + self._max_pause):
+                return
+        self._began = self._ended = now
+        self._task = asyncio.create_task(self._timed())
 
     async def run(self) -> None:
         """Start the work if its share of time allows that, and wait a moment for it."""
-        now = time.monotonic()
-        if self._task is None or now >= self._due:
-            self._due, self._awaited_until = inf, now + REFRESH_TIMEOUT
-            self._task = asyncio.create_task(self._timed(now))
-        await asyncio.wait({self._task}, timeout=max(0.0, self._awaited_until - now))
+        self.start()
+        assert self._task is not None
+        left = self._began + REFRESH_TIMEOUT - time.monotonic()
+        await asyncio.wait({self._task}, timeout=max(0.0, left))
 
     def cancel(self) -> None:
         """Stop the work, if it runs."""
         if self._task is not None:
             self._task.cancel()
 
-    async def _timed(self, began: float) -> None:
+    async def _timed(self) -> None:
         try:
             await self._work()
         finally:
-            now = time.monotonic()
-            self._due = min(began + (now - began) / SHARE, now + self._max_pause)
+            self._ended = time.monotonic()
