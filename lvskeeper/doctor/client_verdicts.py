@@ -18,6 +18,7 @@ _FILTER: Final = (
     "allow the VIP at the ports of all directors, in a cloud as an allowed address pair"
 )
 _RESPONDS: Final = frozenset({Outcome.ANSWERS, Outcome.REFUSES})
+_FILTERED: Final = frozenset({Outcome.IS_SILENT, Outcome.IS_REJECTED})
 
 
 @final
@@ -130,7 +131,7 @@ def _stop(visit: Visit, port: Port) -> Finding:
             return problem(TOPIC, text, _LISTEN)
         if port in visit.expected or own is Outcome.ANSWERS:
             return warning(TOPIC, text, _LISTEN)
-    elif matters and outcomes == {Outcome.IS_SILENT} and own is Outcome.ANSWERS:
+    elif matters and outcomes <= _FILTERED and own is Outcome.ANSWERS:
         step = f"(unless a firewall admits only other clients, {_FILTER}, and in their firewalls)"
         return warning(TOPIC, f"clients stop after their request: {text}", step)
     return note(TOPIC, text)

@@ -1,11 +1,19 @@
 """Whether real servers with DR or TUN answer at the virtual address, as clients need it."""
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from ipaddress import ip_address, ip_interface
 from typing import Final
 
-from lvskeeper.core.health.spec import CheckKind, CheckSpec, ForwardingPath, Tunnel
+from lvskeeper.core.health.spec import (
+    CheckKind,
+    CheckSpec,
+    ForwardingPath,
+    Phase,
+    ProbeResult,
+    Tunnel,
+)
 from lvskeeper.core.health.vip_findings import ANSWER_TIMEOUT, VipFinding, comparisons, find_cause
 from lvskeeper.core.ipvs.types import Forward, Protocol, TunnelType
 from lvskeeper.daemon.specs.director import RealServerSpec, VirtualServerSpec
@@ -28,9 +36,14 @@ TCP_HEADER: Final = 20
 _HEADERS: Final = {Tunnel.IPIP: 0, Tunnel.GRE: 4, Tunnel.GUE: 12}
 """Bytes of each tunnel besides the second IP header."""
 
+_NO_FAILURE: Final = frozenset({Phase.DONE, Phase.INTERNAL})
+
 _TUNNELS: Final = {
     TunnelType.IPIP: Tunnel.IPIP, TunnelType.GUE: Tunnel.GUE, TunnelType.GRE: Tunnel.GRE,
 }  # fmt: skip
+
+type Outcomes = Mapping[CheckSpec, VipFinding | ProbeResult]
+"""For each check the cause of its failure, or else the result that says the most."""
 
 
 def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
@@ -44,28 +57,49 @@ def clients_way(needs: Needs, network: Network) -> Iterator[Finding]:
         return
     yield from sampled("real servers", MAX_SERVERS, len(checks), "with DR or TUN")
     try:
-        wrong, offers, passed = asyncio.run(_examine(checks[:MAX_SERVERS]))
+        outcomes, offers = asyncio.run(_examine(checks[:MAX_SERVERS]))
     except OperatorError as error:
         text = f"real servers with DR or TUN cannot be checked as clients use them: {error.message}"
         yield warning("real servers", text, f"({error.hint})" if error.hint else "")
         return
-    for check, finding in wrong.items():
-        server = format_address(check.address)
-        yield problem(
-            "real servers",
-            f"clients of {format_address(check.probed_address)} get no answer from {server}: "
-            f"{finding.text}",
-            f"(on {server}: {finding.command.strip('()')})",
-        ).verbatim()
-    if unclear := len(checks[:MAX_SERVERS]) - passed - len(wrong):
-        text = f"{unclear} with DR or TUN answer neither at the virtual nor at their own address"
-        yield note("real servers", text)
-    elif not wrong:
-        yield ok("real servers", "those with DR or TUN answer at the virtual address")
+    yield from _verdicts(outcomes)
     links = {link.index: link for link in network.links.values()}
     for check, (mss, device) in offers.items():
         if device in links:
             yield from _too_long(check, mss, links[device].mtu, network)
+
+
+def _verdicts(outcomes: Outcomes) -> Iterator[Finding]:
+    """Yield what the *outcomes* prove. A ping is no client, and an unsent probe is no answer."""
+    counts: Counter[str] = Counter()
+    for check, outcome in outcomes.items():
+        if isinstance(outcome, VipFinding):
+            yield _of_cause(check, outcome)
+        elif outcome.phase is Phase.INTERNAL:
+            counts[f"cannot be checked from here: {outcome.detail}"] += 1
+        elif check.kind is CheckKind.PING:
+            what = "a ping at the virtual address" if outcome.ok else "no ping"
+            counts[f"answer {what}; their program is not asked"] += 1
+        elif not outcome.ok:
+            counts["answer this director neither at the virtual nor at their own address"] += 1
+    for text, count in counts.items():
+        yield note("real servers", f"{count} with DR or TUN {text}")
+    passed = [isinstance(outcome, ProbeResult) and outcome.ok for outcome in outcomes.values()]
+    connected = sum(check.kind is CheckKind.TCP for check in outcomes)
+    if connected and all(passed):
+        which = "those" if connected == len(outcomes) else f"{connected}"
+        yield ok("real servers", f"{which} with DR or TUN answer at the virtual address")
+
+
+def _of_cause(check: CheckSpec, cause: VipFinding) -> Finding:
+    vip, server = format_address(check.probed_address), format_address(check.address)
+    step = f"(on {server}: {cause.command.strip('()')})"
+    if cause.hits_clients:
+        text = f"clients of {vip} get no answer from {server}: {cause.text}"
+        return problem("real servers", text, step).verbatim()
+    probe = "ping" if check.kind is CheckKind.PING else "connection"
+    text = f"this director's {probe} to {vip} fails at {server}, and clients may too: {cause.text}"
+    return warning("real servers", text, step).verbatim()
 
 
 def _too_long(check: CheckSpec, mss: int, mtu: int, network: Network) -> Iterator[Finding]:
@@ -112,13 +146,10 @@ def _way(server: RealServerSpec, vip: Address) -> ForwardingPath | None:
     return None
 
 
-async def _examine(
-    checks: list[CheckSpec],
-) -> tuple[Mapping[CheckSpec, VipFinding], Mapping[CheckSpec, tuple[int, int]], int]:
-    """Return the causes for checks that fail at the VIP but pass at the server's own address.
+async def _examine(checks: list[CheckSpec]) -> tuple[Outcomes, Mapping[CheckSpec, tuple[int, int]]]:
+    """Run *checks* at the VIP, and the failed ones at the server's own address too.
 
-    Also return for each tunnel the MSS of its server and the device that leads there, and the
-    number of checks that have not failed.
+    Also return for each tunnel the MSS of its server and the device that leads there.
     """
     found = ways_out({check.address for check in checks})
     ways = devices_toward(found)
@@ -131,7 +162,7 @@ async def _examine(
         await asyncio.to_thread(programs.attach_to, devices, ONCE_HOOK)
         await asyncio.to_thread(programs.attach_where_possible, others, ONCE_HOOK)
         results = dict(zip(checks, await run_checks(checks, marks, offers=True), strict=True))
-        failed = [check for check, result in results.items() if not result.ok]
+        failed = [check for check, result in results.items() if result.phase not in _NO_FAILURE]
         for obstacle in find_obstacles(ONCE_HOOK, devices, read_filters()):
             # Another program's ingress filter may hide the replies, so these failures prove
             # nothing.
@@ -143,6 +174,7 @@ async def _examine(
         )
         causes = {
             check: find_cause(check, results[check], usual, ping, refused=_refuses(programs, check))
+            or usual
             for check, usual, ping in zip(failed, compared[::2], compared[1::2], strict=True)
         }
     finally:
@@ -153,8 +185,7 @@ async def _examine(
         for check, result in results.items()
         if result.offer and check.way and check.way.tunnel is not Tunnel.NONE
     }
-    wrong = {check: cause for check, cause in causes.items() if cause is not None}
-    return wrong, offers, len(checks) - len(failed)
+    return {**results, **causes}, offers
 
 
 def _refuses(programs: VipCheckPrograms, check: CheckSpec) -> bool:

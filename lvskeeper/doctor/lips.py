@@ -5,6 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
+from lvskeeper.core.health.spec import Phase, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.redispatch.refused_lips import FullnatServers, refusals_of
 from lvskeeper.doctor.findings import Finding, Needs, note, ok, problem, sampled
@@ -14,7 +15,8 @@ from lvskeeper.probes.from_lips import (
     MAX_CONCURRENT_SERVERS,
     MAX_LIPS,
     answers_director,
-    failing_lips,
+    failures_of,
+    probe_from,
 )
 from lvskeeper.units import Address
 
@@ -33,25 +35,37 @@ def refused_lips(needs: Needs) -> Iterator[Finding]:
         return
     yield from sampled(LIPS, MAX_SERVERS, len(servers.members), "real servers")
     yield from sampled(LIPS, MAX_LIPS, max(map(len, lips.values())), "LIPs")
-    verdicts = asyncio.run(_examine(lips))
+    results = asyncio.run(_examine(lips))
+    verdicts = {server: failures_of(of_lips) for server, of_lips in results.items()}
     for found in refusals_of(verdicts):
         yield problem(LIPS, found.text, f"({found.hint})").about(
             ProblemKind.LIPS_REFUSED, found.part
         )
-    if verdicts and not any(verdicts.values()):
+    unsent = {
+        result.detail
+        for of_lips in results.values()
+        for result in of_lips.values()
+        if result.phase is Phase.INTERNAL
+    }
+    for why in sorted(unsent):
+        yield note(LIPS, f"not all can be tested at the real servers: {why}")
+    if verdicts and not unsent and not any(verdicts.values()):
         yield ok(LIPS, f"all real servers that answer ({len(verdicts)}) accept them")
 
 
-async def _examine(lips: Mapping[DestKey, Sequence[Address]]) -> dict[DestKey, dict[Address, str]]:
-    """Return the failing LIPs of each server that runs."""
-    verdicts: dict[DestKey, dict[Address, str]] = {}
+async def _examine(
+    lips: Mapping[DestKey, Sequence[Address]],
+) -> dict[DestKey, dict[Address, ProbeResult]]:
+    """Return the results at each server that runs; a failed LIP gets a second try."""
+    results: dict[DestKey, dict[Address, ProbeResult]] = {}
     limit = asyncio.Semaphore(MAX_CONCURRENT_SERVERS)
 
     async def examine(server: DestKey) -> None:
         async with limit:
-            failed = await failing_lips(server, lips[server])
+            first = await probe_from(server, lips[server])
+            failed = failures_of(first)
             if not failed or await answers_director(server):
-                verdicts[server] = await failing_lips(server, [*failed])
+                results[server] = first | await probe_from(server, [*failed])
 
     await asyncio.gather(*map(examine, lips))
-    return verdicts
+    return results

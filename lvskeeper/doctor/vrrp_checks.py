@@ -1,11 +1,12 @@
 """Run each tracked ``vrrp_check`` once."""
 
 import asyncio
+import os
 from collections.abc import Iterator, Sequence
 
 from lvskeeper.core.health.causes import Cause
 from lvskeeper.daemon.specs.router import TrackedCheck
-from lvskeeper.doctor.findings import Finding, Needs, ok, problem, warning
+from lvskeeper.doctor.findings import Finding, Needs, note, ok, problem, warning
 from lvskeeper.observe.status.check_advice import check_advice
 from lvskeeper.probes.service_check import ServiceChecks, ServiceVerdict
 from lvskeeper.units import format_address
@@ -18,7 +19,11 @@ def vrrp_checks(needs: Needs) -> Iterator[Finding]:
     vips = {format_address(place.address) for place in needs.vips}
     for check, (well, reason, diagnosis) in zip(checks, verdicts, strict=True):
         name = f"vrrp_check {check.name}"
-        if well is None:
+        if well is None and os.geteuid():  # the daemon has other rights, such as that to ping
+            yield note(
+                "checks", f"{name} cannot run as this user: {reason}", "(run doctor as root)"
+            )
+        elif well is None:
             yield problem("checks", f"{name} cannot run: {reason}")
         elif well:
             yield ok("checks", f"{name} passes")

@@ -1,9 +1,9 @@
 """Probes a real server from the addresses that its FULLNAT clients have."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec, Phase, Source
+from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec, Phase, ProbeResult, Source
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.probes.run_once import run_checks
 from lvskeeper.units import Address
@@ -17,10 +17,20 @@ MAX_CONCURRENT_SERVERS: Final = 16
 
 async def failing_lips(server: DestKey, lips: Sequence[Address]) -> dict[Address, str]:
     """Return the error of each of the first *lips* that *server* refuses or ignores."""
+    return failures_of(await probe_from(server, lips))
+
+
+async def probe_from(server: DestKey, lips: Sequence[Address]) -> dict[Address, ProbeResult]:
+    """Return what a connection to *server* meets from each of the first *lips*."""
     results = await run_checks((_probe(server, Source(lip)) for lip in lips[:MAX_LIPS]), {})
+    return dict(zip(lips, results, strict=False))
+
+
+def failures_of(results: Mapping[Address, ProbeResult]) -> dict[Address, str]:
+    """Return the errors among *results* that the director has not caused."""
     return {
         lip: "no answer" if result.phase is Phase.TIMEOUT else result.detail
-        for lip, result in zip(lips, results, strict=False)
+        for lip, result in results.items()
         if not result.ok and result.phase is not Phase.INTERNAL
     }
 

@@ -58,6 +58,34 @@ def test_each_server_is_named_with_what_it_lacks(family: int) -> None:
         assert "lvskeeper" not in run("tc filter show dev br0 egress")
 
 
+@pytest.mark.parametrize("family", [4, 6])
+def test_prohibited_is_no_proof_that_a_server_lacks_the_address(family: int) -> None:
+    rule = f"ip{'6' * (family == 6)} daddr {VIP[family]} reject with icmpx admin-prohibited"
+    with dr_servers():
+        Path("/proc/sys/net/ipv4/ping_group_range").write_text("0 0")
+        with namespace(place(GOOD)):
+            chain = f"chain in {{ type filter hook input priority 0; {rule}; }}"
+            run(f"nft 'table inet fw {{ {chain}; }}'")
+        found = clients_way(needs(text(family, "")), asyncio.run(read_network()))
+        (one,) = [one for one in found if f" {NET[family]}{GOOD}" in one.text]
+        assert one.verdict is Grade.WARNING
+        assert "its firewall rejects" in one.text
+
+
+def test_a_ping_is_no_client_and_a_forbidden_ping_no_answer() -> None:
+    with dr_servers():
+        given = needs(text(4, "").replace("protocol TCP", "protocol UDP"))
+        network = asyncio.run(read_network())
+        (one,) = clients_way(given, network)
+        assert one.verdict is Grade.NOTE
+        assert one.text.startswith("4 with DR or TUN cannot be checked from here: net.ipv4.ping_")
+        Path("/proc/sys/net/ipv4/ping_group_range").write_text("0 0")
+        bare, others = clients_way(given, network)
+        assert (bare.verdict, others.verdict) == (Grade.WARNING, Grade.NOTE)
+        assert f"ping to {VIP[4]} fails at {NET[4]}{BARE}" in bare.text
+        assert others.text.startswith("3 with DR or TUN answer a ping at the virtual address")
+
+
 def test_a_server_that_answers_for_the_virtual_address_is_named() -> None:
     with dr_servers():
         run(f"ip addr add {VIP[4]}/32 dev br0")

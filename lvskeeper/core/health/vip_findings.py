@@ -1,5 +1,6 @@
 """Why a real server with DR or TUN does not answer at the virtual address, and what to do there."""
 
+import errno
 from typing import Final, final
 
 import msgspec
@@ -21,6 +22,8 @@ ANSWER_TIMEOUT: Final = 1.0
 
 _NO_CONNECTION: Final = frozenset({Phase.CONNECT, Phase.TIMEOUT, Phase.STATUS})
 _DATAGRAMS: Final = frozenset({CheckKind.UDP, CheckKind.DNS, CheckKind.PING})
+_PROHIBITED: Final = frozenset({errno.EHOSTUNREACH, errno.EACCES})
+"""What ICMP "prohibited" becomes with IPv4 and IPv6. The first has other causes too."""
 
 
 @final
@@ -30,6 +33,8 @@ class VipFinding(msgspec.Struct, frozen=True):
     text: str
     command: str
     """A shell command, or an instruction in parentheses."""
+    hits_clients: bool = True
+    """False if the failure may hit only the probe: a ping, or a firewall's "prohibited"."""
 
     def remedy(self, server: Address) -> str:
         """Return what to do on *server*, as a sentence."""
@@ -66,32 +71,41 @@ def find_cause(
     """Return why *spec* has failed, from the results of its :func:`comparisons`.
 
     *refused* means that the server has refused packets of the tunnel. Returns ``None`` if the
-    server does not answer at its own address either.
+    server does not answer at its own address either, or if the director could not probe.
     """
     way = spec.way
-    if way is None or not usual.ok:
+    if way is None or not usual.ok or failure.phase is Phase.INTERNAL:
         return None
     vip, server = format_address(way.address), format_address(spec.address)
     if refused:
         return VipFinding(
-            f"it has no device for packets of the {way.tunnel.name} tunnel",
+            f"it has no device for packets of the {way.tunnel.name} tunnel, or its firewall "
+            "rejects them",
             _make_tunnel(way, spec.address),
         )
-    if "refused" in failure.detail:
+    is_ping = spec.kind is CheckKind.PING
+    # TCP may keep waiting after such an error, so the ping's error counts too where it is clear.
+    is_prohibited = failure.errno in _PROHIBITED or ping.errno == errno.EACCES
+    hits_clients = not (is_ping or is_prohibited)
+    if "refused" in failure.detail and not is_ping:
         return VipFinding(
             f"its program does not listen on {vip}",
             f"(let the program listen on all addresses, or on {vip} as well as on {server})",
         )
     if not ping.ok:
         text = f"it does not have the virtual address {vip}"
-        if ping.phase is Phase.INTERNAL:
+        if is_prohibited:
+            text += ", or its firewall rejects packets to it"
+        elif is_ping or ping.phase not in {Phase.TIMEOUT, Phase.SILENT}:
             text += ", or its firewall drops packets to it"
         if way.tunnel is not Tunnel.NONE:
             text += ", or rp_filter of its tunnel device is not 0"
-        return VipFinding(text, _add_address(way))
+        return VipFinding(text, _add_address(way), hits_clients)
     where = f"{vip} port {spec.port}" if spec.port else vip
     return VipFinding(
-        f"its firewall drops packets to {where}", f"(allow {where} in the firewall of {server})"
+        f"its firewall {'rejects' if is_prohibited else 'drops'} packets to {where}",
+        f"(allow {where} in the firewall of {server})",
+        hits_clients,
     )
 
 

@@ -52,6 +52,11 @@ def test_a_server_that_fails_at_its_own_address_has_no_special_cause() -> None:
     assert find_cause(DR, LATE, LATE, LATE, refused=False) is None
 
 
+def test_an_error_of_the_director_has_no_cause_on_the_server() -> None:
+    own = ProbeResult(Phase.INTERNAL, "a firewall of this machine refuses it")
+    assert find_cause(DR, own, GOOD, LATE, refused=False) is None
+
+
 def test_only_a_missing_connection_is_examined() -> None:
     assert is_about_vip(DR, LATE)
     assert not is_about_vip(DR, ProbeResult(Phase.STATUS, "status 503"))
