@@ -10,6 +10,7 @@ from lvskeeper.core.vrrp.served_ports import DNS, Listener, Port, is_admin_port,
 from lvskeeper.doctor.client_verdicts import TOPIC, Visit, names, of_neighbours, of_ports
 from lvskeeper.doctor.findings import Finding, Master, Needs, note, sampled
 from lvskeeper.doctor.local_programs import checked_ports, service_listeners, starts_programs
+from lvskeeper.doctor.service_client import connect_to_services
 from lvskeeper.doctor.virtual_addresses import is_gateway
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import own_addresses
@@ -67,6 +68,7 @@ def _visit(
                 link, lost, master, finds_master=own in found, is_claimed=is_claimed
             )
         if rest := [vip for vip in vips if vip not in lost]:
+            yield from connect_to_services(needs, network, link, rest, macs=found, master=own)
             accepting = {vip for router in routers if router.accepts for vip in router.addresses}
             yield from _connect(needs, link, master, rest, found=found, accepting=accepting)
 
@@ -82,14 +84,17 @@ def _connect(
 ) -> Iterator[Finding]:
     virtuals = needs.director.virtual_servers if needs.director else ()
     keys = [key for virtual in virtuals for key in virtual.keys]
-    balanced = set(vips) if any(key.fwmark for key in keys) else {key.address for key in keys}
+    balanced = {key.address for key in keys}
+    has_marks = any(key.fwmark for key in keys)
     local = own_addresses(vips)
     listeners = service_listeners(needs)
     ports = _ports(needs, listeners)
     unasked: defaultdict[str, list[Address]] = defaultdict(list)
     for vip in vips:
         if vip in balanced:
-            unasked["this machine's own virtual servers would answer"].append(vip)
+            continue  # its virtual servers were asked
+        if has_marks:
+            unasked["this machine's own virtual servers might answer"].append(vip)
         elif vip in local:
             unasked["this machine has the address too"].append(vip)
         elif vip not in accepting:

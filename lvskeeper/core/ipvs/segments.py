@@ -1,4 +1,4 @@
-"""Builds TCP segments without data, which the director sends in the name of a server."""
+"""Builds TCP segments without data, which the director sends past its own TCP."""
 
 from struct import pack
 from typing import Final
@@ -8,6 +8,8 @@ from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.units import Address
 
 FIN: Final = 0x01
+SYN: Final = 0x02
+RST: Final = 0x04
 ACK: Final = 0x10
 _TCP: Final = 6
 
@@ -28,3 +30,10 @@ def ip_packet(source: Address, target: Address, segment: bytes) -> bytes:
     # The kernel sets the checksum, the length and the identification (raw(7)).
     head = pack("!BBHHHBBH", 0x45, 0, 20 + len(segment), 0, 0x4000, 64, _TCP, 0)
     return head + source + target + segment
+
+
+def with_ip_checksum(packet: bytes) -> bytes:
+    """Return a packet of :func:`ip_packet` for a packet socket, where the kernel sets nothing."""
+    if packet[0] >> 4 == 6:
+        return packet
+    return packet[:10] + pack("!H", 0xFFFF - internet_sum(packet[:20])) + packet[12:]

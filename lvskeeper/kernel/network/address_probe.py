@@ -53,20 +53,24 @@ def find_holders(
     return {address: frozenset(holders) for address, holders in found.items()}
 
 
-def find_answering(device: str, addresses: Collection[Address], source: Address) -> set[Address]:
-    """Return the *addresses* that a client at the IPv4 address *source* finds on the link.
+def find_answering(
+    device: str, addresses: Collection[Address], source: Address
+) -> dict[Address, bytes]:
+    """Return the MAC address that a client at the IPv4 address *source* finds for *addresses*.
 
     A port filter may drop requests without a source, and a master may reply with a virtual MAC
     that this machine has too. Raises :class:`OperatorError`.
     """
+    found: dict[Address, bytes] = {}
     missing = set(addresses)
     for _ in range(CLIENT_TRIES):
         if missing:
-            for address, _holder in _request(device, {*missing}, CLIENT_INTERVAL, source):
+            for address, holder in _request(device, {*missing}, CLIENT_INTERVAL, source):
+                found.setdefault(address, holder)
                 missing.discard(address)
                 if not missing:
                     break
-    return set(addresses) - missing
+    return found
 
 
 def _request(
