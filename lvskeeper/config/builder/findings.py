@@ -23,6 +23,7 @@ from lvskeeper.config.model.checks import CHECKS
 from lvskeeper.config.syntax.directive import Directive
 from lvskeeper.config.values import readers
 from lvskeeper.config.values.readers import Reader, inner_placeholder, is_placeholder
+from lvskeeper.config.values.shell_syntax import find_shell_syntax
 from lvskeeper.config.values.value_error import BadValueError
 
 _FIRM: Final = frozenset({"failover_pool"})
@@ -144,7 +145,7 @@ class FindingCollector:
         if is_placeholder(word) or (inner_placeholder(word) and " " not in word):
             self.placeholder(directive, bad.index, logged=logged)
         else:
-            hint = of_value(word) or bad.hint
+            hint = bad.hint if bad.knows_best else of_value(word) or bad.hint
             message = f"{name or words[0]}: {bad.message}"
             self.error(Code.BAD_VALUE, directive, bad.index, message, hint, logged=logged)
 
@@ -186,7 +187,9 @@ class FindingCollector:
 
     def text(self, directive: Directive, read: object, values: dict[str, object]) -> None:
         """Report likely mistakes in a text, and store commands for later checks."""
+        is_script = False
         if isinstance(read, dict) and "argv" in read:
+            is_script = True
             self.scripts.append(Script(directive, read, values))
             if dash := next((arg[0] for arg in read["argv"] if arg.startswith(DASHES)), ""):
                 message = f"'{dash}' is a long dash, so the program reads no option here"
@@ -199,9 +202,14 @@ class FindingCollector:
         if any(quote in directive.words[1] for quote in QUOTES):
             message = "the typographic quotes became part of the value"
             self.warn(Code.BAD_VALUE, directive, 1, message, of_value(directive.words[1]))
-        if directive.words[last].endswith(";") and not directive.words[last].endswith("\\;"):
-            message = "the ';' became part of the value"
-            self.warn(Code.SEMICOLON, directive, last, message)
+        word, is_command = directive.words[last], is_script and last == 1
+        if not word.endswith(";") or word.endswith("\\;"):
+            return
+        if is_command and find_shell_syntax(word):
+            return  # it has a diagnostic, whose hint covers the whole command
+        # A blank shows quotes, in which no author begins a comment.
+        hint = "Remove the ';'." if " " in word else ""
+        self.warn(Code.SEMICOLON, directive, last, "the ';' became part of the value", hint)
 
     def placeholder(self, directive: Directive, index: int, *, logged: bool | None = None) -> None:
         """Report a placeholder of a template that was not replaced."""

@@ -562,6 +562,8 @@ def command(words: Sequence[str]) -> dict[str, object]:
         if syntax.harmless:
             fails = ", and it fails" if syntax.fails else ""
             message = f"{syntax.what} needs a shell: the program gets it as an argument{fails}"
-        bad = BadValueError(1, message, with_shell(words[1]))
+        hint = "Remove the ';'." if syntax.is_last_semicolon else with_shell(words[1])
+        bad = BadValueError(1, message, hint)
+        bad.knows_best = bool(hint)
         raise bad if syntax.starts else bad.keep(values, harmless=syntax.harmless)
     return values

@@ -26,6 +26,8 @@ _SYNTAX: Final = re.compile(
     r"|(?<!\S)[\d&]?(?:>>|>\||>&|<&|<<<?|[<>])(?![=(])[^\s<>]*(?!\S)"
     r"|\$\(|`|[<>]\("
 )
+_SECOND_IP: Final = re.compile(r"(?!.*\sexec\s)(?:\S*/)?ip\s.*?[^\s;];ip\s")
+"""``ip ... lo;ip ...``, which can only fail. For other programs, such a word may be an argument."""
 _JOINED: Final = re.compile(r"&&|\|\||>>|;(?!\Z)|[|&]|(?<![-=%])[<>](?![=%])")
 """An operator inside a word. It may also be a part of a pattern or a password.
 
@@ -67,6 +69,8 @@ class ShellSyntax(Struct, frozen=True):
     """Whether it affects only the output or a name, or may not be an operator at all."""
     fails: bool = False
     """Whether the program fails because of it."""
+    is_last_semicolon: bool = False
+    """Whether it is a ``;`` after the only command, which needs no shell without it."""
 
 
 def find_shell_syntax(command_line: str) -> ShellSyntax | None:
@@ -79,6 +83,8 @@ def find_shell_syntax(command_line: str) -> ShellSyntax | None:
         what = "a variable before the program" if "=" in first[0] else f"'{first[0]}'"
         return ShellSyntax(what, starts=True, harmless=False)
     found = _SYNTAX.search(text)
+    if found is None and _SECOND_IP.match(text):
+        return ShellSyntax("';'", starts=False, harmless=False, fails=True)
     if found is None:
         names = _JOINED.search(_NO_OPERATOR.sub("", text)) or _PATTERN.search(text)
         return names and ShellSyntax(f"'{names[0]}'", starts=False, harmless=True)
@@ -87,7 +93,7 @@ def find_shell_syntax(command_line: str) -> ShellSyntax | None:
     harmless = _TAIL.fullmatch(text, found.start()) is not None and not lost
     return ShellSyntax(
         f"'{found[1] or found[0]}'", starts=found.start() == 0, harmless=harmless,
-        fails=program in _FAILING,
+        fails=program in _FAILING, is_last_semicolon=text[found.start() :] == ";",
     )  # fmt: skip
 
 

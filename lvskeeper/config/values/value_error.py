@@ -20,6 +20,8 @@ class BadValueError(ValueError):
         self.word = ""
         self.harmless = False
         """Whether that value is what the user meant, so that a warning is enough."""
+        self.knows_best = False
+        """Whether *hint* fits better than a hint that the form of the word suggests."""
         self.fatal = False
         """Whether keepalived exits because of it."""
 

@@ -14,6 +14,9 @@ ADD = "/sbin/ip addr add 192.0.2.1/32 dev lo"
 FAULTY = [
     ("quorum_up", f"{ADD}; /sbin/ip addr add 192.0.2.2/32 dev lo", ";"),
     ("quorum_up", f"{ADD};/sbin/ip addr add 192.0.2.2/32 dev lo", ";"),
+    ("quorum_up", f"{ADD}; {ADD};", ";"),
+    ("quorum_up", f"{ADD};ip addr add 192.0.2.2/32 dev lo;", ";"),
+    ("quorum_up", f"{ADD} && {ADD};", "&&"),
     ("quorum_down", f"{ADD} && {ADD}", "&&"),
     ("notify_up", "/x.sh a || /y.sh b", "||"),
     ("notify_up", "/x.sh a |/y.sh", "|"),
@@ -40,6 +43,8 @@ DOUBTFUL = [
     ("misc_path", "/x.sh a||exit 1", "||"),
     ("misc_path", "/x.sh http://127.0.0.1/?a=1&b=2|grep ok", "|"),
     ("quorum_up", "/x.sh a;y", ";"),
+    ("quorum_up", "/x.sh a;ip b;", ";"),
+    ("quorum_up", "ip netns exec blue /x.sh a;ip b", ";"),
     ("quorum_up", "/x.sh up&", "&"),
     ("quorum_up", "/x.sh up>/run/role", ">"),
     ("quorum_up", "/x.sh up>> /run/role", ">>"),
@@ -103,6 +108,12 @@ def test_a_command_that_still_does_its_work_stays(keyword: str, command: str, pa
 @pytest.mark.parametrize("command", PLAIN)
 def test_an_argument_may_have_such_characters(command: str) -> None:
     assert not read("misc_path", command).diagnostics
+
+
+@pytest.mark.parametrize("end", [";", " ;"])
+def test_a_semicolon_after_one_command_gets_one_hint(end: str) -> None:
+    (found,) = read("quorum_up", ADD + end).diagnostics
+    assert (found.severity, found.hint) == (Severity.WARNING, "Remove the ';'.")
 
 
 def test_with_compat_the_program_gets_the_operator_as_in_keepalived() -> None:
