@@ -77,7 +77,7 @@ def _start(given: Given, file: Path) -> int:
     if is_running(pids["pid"]):
         print(f"keepalived: daemon is already running: see {pids['pid']}", file=sys.stderr)
         return ExitStatus.OK  # as keepalived
-    run_dir = make_folders(pids["pid"], keeps_state="pid" not in given)
+    run_dir = make_folders(pids["pid"], is_of_file="pid" not in given)
     mask = _mask(given["umask"]) if "umask" in given else None
     if mask is not None:
         os.umask(mask & 0o077)  # the daemon must still be able to use its own files

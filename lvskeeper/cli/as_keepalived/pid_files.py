@@ -40,6 +40,8 @@ def pid_files(given: Given, file: Path) -> dict[str, Path]:
     found.pop("umask", None)
     namespace = given.get("namespace") or found.get("net_namespace", "")
     folder = RUN / "keepalived" / namespace if found or namespace else RUN
+    if (written := found.get("use_pid_dir", "")).startswith("/"):
+        folder = Path(written, namespace)
     suffix = f"_{found['instance']}" if "instance" in found else ""
     return {name: folder / f"{stem}{suffix}.pid" for name, stem in _STEMS.items()} | chosen
 
@@ -49,21 +51,22 @@ def umask_of(given: Given, file: Path) -> int:
     return int(_read_keywords(file, given.get("config-id")).get("umask", UMASK))
 
 
-def make_folders(pid_file: Path, *, keeps_state: bool) -> Path:
+def make_folders(pid_file: Path, *, is_of_file: bool) -> Path:
     """Make the folders of the daemon with *pid_file*, and return its runtime directory.
 
-    With *keeps_state* it gets a state directory, if the package has made one for the usual daemon.
+    If the pid file *is_of_file*, and not of an option, its folder is made. The daemon then also
+    gets a state directory, if the package has made one for the usual daemon.
     """
     run_dir = _run_dir_of(pid_file)
     # Ignore errors here: the daemon reports at its start if it cannot create a needed folder.
-    if pid_file.is_relative_to(RUN / "keepalived"):
+    if is_of_file or pid_file.is_relative_to(RUN / "keepalived"):
         before = os.umask(0o022)  # monitors read the pid files, whatever the umask is
         with contextlib.suppress(OSError):
             make_folder(pid_file.parent)
         os.umask(before)
     if os.geteuid() != 0 and not os.access(run_dir if run_dir.exists() else RUN, os.W_OK):
         return pid_file.with_name(f"{pid_file.stem}.lvskeeper")
-    if keeps_state and DEFAULT_STATE_DIR.is_dir() and (state_dir := default_state_dir(run_dir)):
+    if is_of_file and DEFAULT_STATE_DIR.is_dir() and (state_dir := default_state_dir(run_dir)):
         with contextlib.suppress(OSError):
             make_folder(state_dir, 0o750)
     return run_dir

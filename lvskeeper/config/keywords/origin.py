@@ -190,7 +190,11 @@ _LATEST: Final = {
     "url": "tls_compliant",
 }
 
-_UNRELEASED: Final = {"virtual_server": "failover_pool", "url": "username password"}
+_UNRELEASED: Final = {
+    "global_defs": "strict_script_exec",
+    "virtual_server": "failover_pool",
+    "url": "username password",
+}
 
 _GONE: Final = frozenset({"nat_mask", "plugin_dir"})
 """Keywords of 1.2.2 and the FULLNAT fork that 2.0.19 no longer has."""

@@ -15,8 +15,13 @@ ROOT: Final = (
         "pid file is /run/keepalived/keepalived_NAME.pid.",
         readers.text,
     ),
-    define.bare(
-        "use_pid_dir", "Under the name `keepalived`, keep the pid files in /run/keepalived."
+    Keyword(
+        "use_pid_dir",
+        "[BOOL|DIR]",
+        "Under the name `keepalived`, keep the pid files in /run/keepalived, or in DIR.",
+        readers.flag_or_folder,
+        default="no",
+        bare=True,
     ),
 )
 

@@ -343,6 +343,10 @@ _GLOBAL: Final = (
         define.bare("disable_local_igmp", "Do not report multicast groups on the local link."),
         "set the sysctl net.ipv4.igmp_link_local_mcast_reports to 0 instead",
     ),
+    noted(
+        define.flag("strict_script_exec", "A setting for how keepalived starts scripts."),
+        "lvskeeper has one way to start scripts; enable_script_security checks who can change them",
+    ),
     *_FIREWALL,
     *_SNMP,
     *(

@@ -454,7 +454,7 @@ class Config(Model, frozen=True):
     net_namespace_ipvs: str | None = None
     """Empty: the namespace of the machine's first process."""
     instance: str = ""
-    use_pid_dir: bool = False
+    use_pid_dir: bool | str = False
     as_keepalived: bool = False
     """Whether the daemon runs under the name keepalived."""
 

@@ -50,7 +50,8 @@ or block and serves the rest. If that would do harm, it stays an error.
   environment variable, `${_RANDOM [MIN [MAX]]}` a number (0 to 32767), `${_HASH}` a `#`, and
   `${_BANG}` a `!`.
 - `@ID ...` is a line only for the configuration with that id, `@^ID ...` for all others. The id is
-  the host name up to its first dot, or the value of `--config-id`.
+  the host name up to its first dot, or the value of `--config-id`. Without an id, `@ ...` is never
+  read and `@^ ...` always, with a warning: keepalived after 2.4.3 may do the opposite.
 - `~SEQ(VAR, [START, [STEP,]] END) ...` repeats a line, or a definition of several lines, with
   numbers; `~SEQx` writes them in hexadecimal. `~LST(VAR, A, B) ...` and `~LST({V, W}, {A, B}, {C,
   D}) ...` repeat it with values.

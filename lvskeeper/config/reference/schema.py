@@ -186,6 +186,8 @@ def _forms(keyword: Keyword) -> list[Schema]:
             forms: list[Schema] = [{"enum": [True, False, *sorted(TRUE | FALSE), *kind.choices]}]
             if keyword.max_words > 2:
                 forms.append({"type": "string", "pattern": " "})
+            if "DIR" in keyword.args:
+                forms.append({"type": "string", "pattern": "^/"})
             return forms
         case Kind.CHOICE:
             return [{"enum": _choices(keyword, kind)}]

@@ -186,7 +186,9 @@ class Expander:
             span = self.span(at, line, 0, len(line.text))
             self.found.append(warning(Code.LANGUAGE, span, message, hint))
             return None
-        if (name := condition["name"]) not in self.ids:
+        if not (name := condition["name"]):
+            self._without_id(at, line, is_read=bool(condition["other"]))
+        elif name not in self.ids:
             self.ids[name] = self.span(at, line, 0, len(name) + 1)
             if name != own and name.partition(".")[0].lower() == own.lower():
                 message = f"@{name} does not match this director, whose id is '{own}'"
@@ -194,6 +196,15 @@ class Expander:
                 self.found.append(warning(Code.LANGUAGE, self.ids[name], message, hint))
         holds = (condition["name"] == own) is not bool(condition["other"])
         return line.cut(condition.end()) if holds else None
+
+    def _without_id(self, at: At, line: Line, *, is_read: bool) -> None:
+        """Report ``@ `` and ``@^ ``, on which the versions of keepalived disagree."""
+        mark, fate = ("@^", "always read") if is_read else ("@", "never read")
+        message = (
+            f"'{mark}' has no id, so the line is {fate}; keepalived after 2.4.3 may do the opposite"
+        )
+        hint = f"Write the id of a director directly after it: `{mark}ID KEYWORD ...`."
+        self.found.append(warning(Code.LANGUAGE, self.span(at, line, 0, len(mark)), message, hint))
 
     def _define(self, at: At, line: Line, name: str, start: int) -> None:
         texts = [line.text[start:]]

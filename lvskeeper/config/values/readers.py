@@ -283,6 +283,18 @@ def on_server_down(words: Sequence[str]) -> float | str:
     return seconds_given
 
 
+@typed(Kind.FLAG)
+def flag_or_folder(words: Sequence[str]) -> bool | str:
+    """Read ``keyword [yes|no|/FOLDER]``."""
+    if len(words) > 1 and words[1].startswith("/"):
+        return no_control(text(words), 1)
+    try:
+        return flag(words)
+    except BadValueError as bad:
+        bad.hint += " A folder begins with /."
+        raise
+
+
 def flag_or_rate(high: int) -> Reader:
     """Return a reader of ``keyword [yes|no|always]`` or ``keyword above N/s``."""
 

@@ -118,6 +118,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("net_namespace_ipvs", "", ""),
         ("instance", "blue", "blue"),
         ("use_pid_dir", "", True),
+        ("use_pid_dir", "/run/director", "/run/director"),
     ],
     "global_defs": [
         ("router_id", "lvs1", "lvs1"),

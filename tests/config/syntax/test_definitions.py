@@ -96,6 +96,14 @@ def test_conditional_lines(text: str, expected: list[str]) -> None:
     assert lines(tree.directives) == expected
 
 
+def test_a_condition_without_an_id_is_a_warning_and_names_no_director() -> None:
+    tree = parse("@ a b\n@^ a c")
+    assert (lines(tree.directives), tree.ids) == (["a c"], ())
+    never, always = tree.diagnostics
+    assert never.message.startswith("'@' has no id, so the line is never read")
+    assert always.message.startswith("'@^' has no id, so the line is always read")
+
+
 @pytest.mark.parametrize(
     ("text", "expected"),
     [

@@ -61,9 +61,10 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
      ('""', "${X}"),
      {"": "net_namespace_ipvs",
       "global_defs": "nftables nftables_ipvs reload_check_config reload_file"}),
+    (("", "yes", "no", "/run/director"), ("maybe", "1", "No", "run/director"), {"": "use_pid_dir"}),
     (("", "true", "on", "yes", "false", "off", "no"),
      ("maybe", "1", "No"),
-     {"": "namespace_with_ipsets use_pid_dir linkbeat_use_polling",
+     {"": "namespace_with_ipsets linkbeat_use_polling",
       "global_defs":
        "lvs_manage_sysctls lvs_keep_on_stop syn_proxy_timestamp syn_proxy_sack "
        "defence_udp_drop defence_frag_drop vrrp_lower_prio_no_advert "
@@ -73,6 +74,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
        "smtp_alert_checker no_checker_emails checker_log_all_failures no_email_faults "
        "vrrp_no_swap use_symlink_paths set_supplementary_groups enable_script_security "
        "process_names checker_no_swap bfd_no_swap disable_local_igmp nftables_ifindex "
+       "strict_script_exec "
        "nftables_counters fifo_write_vrrp_states_on_reload enable_traps enable_snmp_vrrp "
        "enable_snmp_keepalived enable_snmp_rfc enable_snmp_rfcv2 enable_snmp_rfcv3 "
        "enable_snmp_checker enable_dbus vrrp_netlink_cmd_rcv_bufs_force "
