@@ -283,6 +283,18 @@ def on_server_down(words: Sequence[str]) -> float | str:
     return seconds_given
 
 
+@typed(Kind.FLAG)
+def flag_or_folder(words: Sequence[str]) -> bool | str:
+    """Read ``keyword [yes|no|/FOLDER]``."""
+    if len(words) > 1 and words[1].startswith("/"):
+        return no_control(text(words), 1)
+    try:
+        return flag(words)
+    except BadValueError as bad:
+        bad.hint += " A folder begins with /."
+        raise
+
+
 def flag_or_rate(high: int) -> Reader:
     """Return a reader of ``keyword [yes|no|always]`` or ``keyword above N/s``."""
 
@@ -562,6 +574,8 @@ def command(words: Sequence[str]) -> dict[str, object]:
         if syntax.harmless:
             fails = ", and it fails" if syntax.fails else ""
             message = f"{syntax.what} needs a shell: the program gets it as an argument{fails}"
-        bad = BadValueError(1, message, with_shell(words[1]))
+        hint = "Remove the ';'." if syntax.is_last_semicolon else with_shell(words[1])
+        bad = BadValueError(1, message, hint)
+        bad.knows_best = bool(hint)
         raise bad if syntax.starts else bad.keep(values, harmless=syntax.harmless)
     return values
