@@ -418,10 +418,10 @@ class ProblemKind(StrEnum):
     )
     CERTIFICATE_EXPIRES = _kind(
         Cost.RISK,
-        "The certificate of a real server or of a joined director expires soon, or has expired.",
-        "Those who verify it fail once it has expired.",
+        "A certificate of a real server or a joined director is invalid, or expires soon.",
+        "Those who verify it fail once it is invalid.",
         "Renew the certificate on that server.",
-        heading="expiry_warning",
+        heading="TLS",
         stops_ready=False,
     )
     SYN_FLOOD = _kind(
@@ -449,7 +449,7 @@ class ProblemKind(StrEnum):
     )
     SERVER_SUSPECT = _kind(
         Cost.RISK,
-        "A real server passes its checks, but has failed a client and a probe.",
+        "A real server passes its checks, but fails probes, or has an invalid certificate.",
         _OTHERS,
         _SERVER,
         alert="RealServerSuspect",

@@ -52,8 +52,24 @@ class Flow(ABC):
     """
 
     __slots__ = (
-        "_engine", "_sock", "_started", "about", "doing", "expires", "granted", "in_epoll", "key",
-        "limit", "mask", "number", "offer", "peers", "phase", "remark", "result",
+        "_engine",
+        "_sock",
+        "_started",
+        "about",
+        "distrust",
+        "doing",
+        "expires",
+        "granted",
+        "in_epoll",
+        "key",
+        "limit",
+        "mask",
+        "number",
+        "offer",
+        "peers",
+        "phase",
+        "remark",
+        "result",
         "round_trip",
     )  # fmt: skip
 
@@ -84,6 +100,7 @@ class Flow(ABC):
         """The probes with the same timeout, this one included; set by the engine."""
         self.offer: TcpOffer | None = None
         self.expires: float | None = None
+        self.distrust = ""
         self.remark = ""
         """A defect of an answer that still passes the check."""
         self.round_trip: float | None = None
@@ -148,6 +165,7 @@ class Flow(ABC):
                 self.round_trip,
                 "",
                 cause,
+                self.distrust,
             )
             self._engine.ended(self)
 

@@ -87,7 +87,8 @@ class KeptFlow(StreamFlow):
             if step.text:
                 step.text.clear()  # a page must not stay in memory
         self.offer = self.expires = None
-        self.remark, self._reuses = "", True
+        self.remark = self.distrust = ""
+        self._reuses = True
 
     def ready(self, mask: int) -> None:
         """Continue the probe; *mask* says what the socket is ready for."""

@@ -335,6 +335,7 @@ class StreamFlow(ConnectedFlow):
         self.remark = self.remark or self._protocol.remark
         if self._session is not None and (end := self._session.expires) is not None:
             self.expires = end if self.expires is None else min(end, self.expires)
+            self.distrust = self.distrust or self._session.distrust
         self._end_connection()
         if step.regex is None:
             self._take_step()

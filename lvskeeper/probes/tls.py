@@ -6,7 +6,7 @@ import os
 import re
 import ssl
 from collections.abc import Callable, Iterable
-from functools import partial
+from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final, final
 
@@ -14,6 +14,7 @@ from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.health.certificate import not_after
 from lvskeeper.core.health.spec import Phase, Tls
 from lvskeeper.kernel.system.renewed_files import RenewedFiles
+from lvskeeper.probes.authorities import Authorities
 from lvskeeper.probes.errors import EXHAUSTED, ProbeError, one_line
 lazy from lvskeeper.probes.protocol import ProbeProtocol
 
@@ -46,6 +47,14 @@ _SYSTEM_FOLDER: Final = "/etc/ssl/certs"
 _READ_SIZE: Final = 65_536
 _PLACE: Final = re.compile(r"\[\w+\] | \(_ssl\.c:\d+\)")
 """References to Python's own source code in a TLS error."""
+
+
+_not_after: Final = lru_cache(maxsize=256)(not_after)
+
+
+@final
+class _Context(ssl.SSLContext):
+    authorities: Authorities | None = None
 
 
 @final
@@ -124,7 +133,7 @@ def _paths(tls: Tls) -> list[str]:
     paths = []
     if tls.certificate:
         paths += [tls.certificate, tls.key]
-    if tls.verify and tls.ca:
+    if (tls.verify or tls.examines) and tls.ca:
         paths.append(tls.ca)
     elif tls.verify:
         paths += _system_store()
@@ -155,7 +164,7 @@ class TlsSession:
     None is resumed: a resumed session does not show the certificate that the server has now.
     """
 
-    __slots__ = ("established", "expires", "incoming", "object", "outgoing")
+    __slots__ = ("distrust", "established", "expires", "incoming", "object", "outgoing")
 
     def __init__(self, context: ssl.SSLContext, name: str | None) -> None:
         self.incoming: Final = ssl.MemoryBIO()
@@ -164,6 +173,14 @@ class TlsSession:
         self.established = False
         self.expires: float | None = None
         """When the server's certificate expires, in seconds of the system clock."""
+        self.distrust = ""
+        """Why the written authorities do not accept that certificate."""
+
+    def examine(self) -> None:
+        """Read the server's certificate, after the handshake."""
+        self.expires = _not_after(self.object.getpeercert(binary_form=True) or b"")
+        if isinstance(context := self.object.context, _Context) and context.authorities:
+            self.distrust = context.authorities.judge(tuple(self.object.get_unverified_chain()))
 
     @property
     def has_unread_data(self) -> bool:
@@ -228,8 +245,8 @@ class TlsProtocol:
             except ssl.SSLError as error:
                 raise ProbeError(Phase.TLS, describe_tls_error(error)) from error
             session.established = True
-            if self._tls.expiry:
-                session.expires = not_after(session.object.getpeercert(binary_form=True) or b"")
+            if self._tls.expiry or self._tls.examines:
+                session.examine()
             self._say(self._protocol.start())
         while not self._protocol.done:
             try:
@@ -271,7 +288,7 @@ class TlsProtocol:
 
 def make_context(tls: Tls) -> ssl.SSLContext:
     """Read the files of *tls*. Raises :class:`ProbeError` with ``INTERNAL`` if one is invalid."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context = _Context(ssl.PROTOCOL_TLS_CLIENT)
     # TlsProtocol decides whether the connection may end without close_notify.
     context.options &= ~ssl.OP_IGNORE_UNEXPECTED_EOF
     _set_demands(context, tls)
@@ -322,7 +339,10 @@ def _unusable(detail: str) -> ProbeError:
     return ProbeError(Phase.INTERNAL, detail, cause=Cause.UNUSABLE_FILE)
 
 
-def _set_demands(context: ssl.SSLContext, tls: Tls) -> None:
+def _set_demands(context: _Context, tls: Tls) -> None:
+    if tls.examines and tls.ca:
+        with contextlib.suppress(OSError, ValueError):  # the check does not depend on this file
+            context.authorities = Authorities(tls.ca)
     if ssl.OPENSSL_VERSION_INFO >= (3, 5):
         context.set_groups(_GROUPS)
     if tls.minimum:

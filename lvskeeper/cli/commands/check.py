@@ -15,7 +15,6 @@ lazy from lvskeeper.config.diagnostics.diagnostic import as_json, render_github,
 lazy from lvskeeper.config.every_node import load_for_every_node
 lazy from lvskeeper.config.following_lips import split_advice
 lazy from lvskeeper.config.lint.checks import interval_advice
-lazy from lvskeeper.config.lint.redispatch import redispatch_advice
 lazy from lvskeeper.config.lint.shared_ports import shared_port
 lazy from lvskeeper.config.lint.syn_rate import syn_rate_advice
 lazy from lvskeeper.config.lint.virtual_server import persistence_advice
@@ -174,7 +173,7 @@ def _counts(config: Config) -> dict[str, int]:
 
 def _notes(loaded: Loaded, config: Config) -> list[str]:
     """Return the capacity of the pools in use, and advice that is no warning."""
-    advice = shared_port(config), interval_advice(config.served), redispatch_advice(config)
+    advice = shared_port(config), interval_advice(config.served)
     notes = [*filter(None, (*advice, persistence_advice(config.served), split_advice(config)))]
     if config.vrrp and config.vrrp.instances and not (loaded.nodes or loaded.ids):
         notes += peer_notes(config)

@@ -20,7 +20,7 @@ _REQUIRED: Final = {
     "BFD_CHECK": _Needed("name", "the name of a BFD session", "name NAME"),
     "AGENT_CHECK": _Needed("connect_port", "the port of the agent", "connect_port PORT"),
 }
-_DEPENDENT: Final = {"ca": "verify", "key": "certificate", "reconnect_interval": "keep_connection"}
+_DEPENDENT: Final = {"key": "certificate", "reconnect_interval": "keep_connection"}
 """Keywords of HTTP checks that only work together with another."""
 
 
@@ -154,6 +154,10 @@ def _dependent_keywords(
     if values.get("keep_connection") and values.get("http_protocol", "1.1") != "1.1":
         message = "http_protocol has no effect: keep_connection uses HTTP/1.1"
         builder.warn(Code.NO_EFFECT, _place(directive, "http_protocol"), 0, message)
+    if values.get("ca") and values.get("verify") is False:
+        builder.warn(
+            Code.NO_EFFECT, _place(directive, "ca"), 0, "ca has no effect with `verify no`"
+        )
     for name, needed in _DEPENDENT.items():
         if values.get(name) and not values.get(needed):
             message = f"{name} has no effect without {needed}"

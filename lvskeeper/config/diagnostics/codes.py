@@ -282,11 +282,6 @@ class Code(Enum):
 
     PROXY_PROTOCOL = "LK0364", "A real server would not get the PROXY headers that it expects."
     VIP_ABSENT = "LK0365", "Neither the machine nor the file has the address of a virtual server."
-    VIP_UNCHECKED = (
-        "LK0366",
-        "With DR or TUN, the checks do not notice real servers without the virtual address.",
-        "Add `check_vip`.",
-    )
     ADDRESS_LIST = (
         "LK0367",
         "A list of clients is undefined or unreadable, has an invalid entry, or allows no client.",

@@ -15,7 +15,10 @@ _SECONDS: Final = readers.seconds()
 _SECONDS_OR_ZERO: Final = readers.seconds(zero=True)
 _RETRY: Final = readers.integer(0, 1000)
 
-ALPHA: Final = "Start as down until the first success."
+ALPHA: Final = (
+    "Start as down until the first success. Without the keyword, a server that is added beside one "
+    "that is up gets no clients until its first check; with `alpha no`, it gets them at once."
+)
 VIRTUALHOST: Final = define.text(
     "virtualhost", "NAME", "`Host` header of HTTP checks.", readers.header, default="ADDRESS:PORT"
 )
@@ -275,15 +278,18 @@ _TLS: Final = (
     ),
     define.flag(
         "verify",
-        "Require a valid certificate for the server name or the address. Turns "
-        "`enable_sni` on. keepalived never verifies certificates.",
+        "With `yes`, the check fails without a valid certificate for the server name or the "
+        "address; it turns `enable_sni` on. Without the keyword, a real server whose certificate "
+        "has expired or fails `ca` is a problem, and gets no new clients while another one is "
+        "valid. With `no`, any certificate passes, as in keepalived.",
+        default="only expiry and `ca`",
     ),
     define.text(
         "ca",
         "FILE",
-        "Certificate authorities for `verify`, as PEM.",
+        "Authorities that must have signed the server's certificate, as PEM; see `verify`.",
         check_values.file,
-        default="that of SSL, else the system's",
+        default="that of SSL, else with `verify` the system's",
     ),
     define.text(
         "certificate",
@@ -318,7 +324,7 @@ _TLS: Final = (
         "expires within this many days. Works without `verify`.",
         readers.integer(1, 3650, "days"),
         min_words=2,
-        default="never",
+        default="once it has expired",
     ),
 )
 
@@ -616,7 +622,7 @@ BLOCKS: Final = (
 ROOT_BLOCK: Final = define.block("SSL", "", "Default files for all SSL_GETs.", key="ssl")
 
 _SSL: Final = (
-    define.text("ca", "FILE", "As in SSL_GET.", check_values.file, default="the system's"),
+    define.text("ca", "FILE", "As in SSL_GET.", check_values.file, default="none"),
     define.text("certificate", "FILE", "As in SSL_GET.", check_values.file, default="none"),
     define.secret(
         define.text(

@@ -422,10 +422,11 @@ _VIRTUAL: Final = (
     ),
     define.flag(
         "check_vip",
-        "DR and TUN: checks reach each real server as clients do, at the virtual "
-        "address, so that a server without this address is down. Checks with `connect_ip`, "
-        "`connect_port` or `fwmark` go to the server's own address, as without `check_vip`. A "
-        "group is checked at its first 16 addresses.",
+        "DR and TUN. Without the keyword, probes go to the virtual address, and a server that "
+        "does not answer there gets no new clients while another one does; `no` ends that. With "
+        "`yes`, the checks themselves go there, so that such a server is down, except those with "
+        "`connect_ip`, `connect_port` or `fwmark`. A group is checked at its first 16 addresses.",
+        default="only probes",
     ),
     define.flag(
         "redispatch",
@@ -433,6 +434,7 @@ _VIRTUAL: Final = (
         "real server with its next SYN. The server has weight 0 until it answers again, or its "
         "checks take it down. Works best with a `delay_loop` up to 6. Needs Linux 5.12. See "
         "docs/guides/redispatch.md.",
+        default="yes, where it can work",
     ),
     define.value(
         "slow_start",

@@ -1,24 +1,16 @@
-"""Rules for ``check_vip``, and for the virtual servers that should have it."""
+"""Rules for ``check_vip``."""
 
 from collections.abc import Iterator, Sequence
 
 from lvskeeper.config.diagnostics.codes import Code
-from lvskeeper.config.diagnostics.diagnostic import Diagnostic, note, warning
+from lvskeeper.config.diagnostics.diagnostic import Diagnostic, warning
 from lvskeeper.config.lint.context import Site
 from lvskeeper.config.model.checks import takes_clients_way
 from lvskeeper.config.model.config import KEEP_ADDRESS
-from lvskeeper.units import format_count
 
 
 def lint_clients_way(sites: Sequence[Site]) -> Iterator[Diagnostic]:
-    """Yield one finding for all virtual servers without the keyword, and each useless keyword."""
-    lacking = [site for site in sites if "check_vip" not in site.given and not _obstacle(site)]
-    if lacking:
-        message = "the checks do not notice a real server that lacks the virtual address"
-        if len(lacking) > 1:
-            message += f" (also in {format_count(len(lacking) - 1, 'other virtual server')})"
-        at = lacking[0].span("lb_kind", "lvs_method")
-        yield note(Code.VIP_UNCHECKED, at, message)
+    """Find each ``check_vip`` that cannot work."""
     for site in sites:
         if site.server.check_vip and (obstacle := _obstacle(site)):
             message = f"check_vip has no effect: {obstacle}"

@@ -56,12 +56,13 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
             sites.append(site_of(server, at, real, groups))
     expires = config.expires_templates or _is_on("expire_quiescent_template", config, host)
     moves = _is_on("expire_nodest_conn", config, host)
-    last, context = built.last_load, (pools, groups, expires, moves)
+    manages = config.manages_templates
+    last, context = built.last_load, (pools, groups, expires, manages, moves)
     known = last.approved if last.context == context else {}
     last.approved, last.context = {}, context
     for site in sites:
         if id(site.server) not in known:
-            wrong = [*_lint_site(site, pools, expires=expires, moves=moves)]
+            wrong = [*_lint_site(site, pools, expires=expires, manages=manages, moves=moves)]
             found += wrong
             if wrong:
                 continue
@@ -89,11 +90,12 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
 
 
 def _lint_site(
-    site: Site, pools: dict[str, LocalAddressGroup], *, expires: bool, moves: bool
+    site: Site, pools: dict[str, LocalAddressGroup], *, expires: bool, manages: bool, moves: bool
 ) -> Iterator[Diagnostic]:
     """Apply the rules that need no other virtual server.
 
     *expires* and *moves*: the settings of IPVS that move persistent or UDP clients are on.
+    *manages*: the daemon may switch the first on while a server is down.
     """
     for rule in RULES:
         yield from rule(site)
@@ -101,7 +103,7 @@ def _lint_site(
     yield from fast_path_rules(site)
     yield from redispatch_rules(site)
     if not expires:
-        yield from sticks(site)
+        yield from sticks(site, manages=manages)
     if not moves:
         yield from sticks_by_udp(site)
     yield from real_server_rules(site)

@@ -110,7 +110,7 @@ def _ignored_port(site: Site) -> Iterator[Diagnostic]:
             return
 
 
-def sticks(site: Site) -> Iterator[Diagnostic]:
+def sticks(site: Site, *, manages: bool) -> Iterator[Diagnostic]:
     """Find servers that stay in the table with weight 0, so that persistent clients keep them."""
     server = site.server
     if not server.persistent:
@@ -121,7 +121,7 @@ def sticks(site: Site) -> Iterator[Diagnostic]:
     failed += [at for real, at in servers if real.settings.inhibit_on_failure]
     backups = [at for real, at in servers if real.backup]
     agents = [at for real, at in servers if any(map(_is_agent, real.settings.checks))]
-    if failed:
+    if failed and not manages:
         what, hint = "a failed server", f"Remove inhibit_on_failure, or add {add}"
         where = place(failed[0], "inhibit_on_failure", word=0)
     elif backups:

@@ -7,7 +7,7 @@ from lvskeeper.config.builder.origin import VrrpOrigin
 from lvskeeper.config.diagnostics.codes import Code
 from lvskeeper.config.diagnostics.diagnostic import Diagnostic, error, note, warning
 from lvskeeper.config.lint.context import is_loopback, known_names, place
-from lvskeeper.config.model.checks import Connected, Http, PingCheck, SmtpCheck
+from lvskeeper.config.model.checks import Connected, Http, PingCheck, SmtpCheck, SslGet
 from lvskeeper.config.model.database_roles import primary_only_instances, unmarked_role_tests
 from lvskeeper.config.model.vrrp import VrrpCheck
 from lvskeeper.config.model.vrrp_checks import (
@@ -100,6 +100,9 @@ def _ignored(probe: Connected, at: Directive) -> Iterator[Diagnostic]:
             elif name == "tls_compliant" and at.words[0] == "HTTP_GET":
                 message, hint = f"{name} has no effect in HTTP_GET", "Remove it, or use SSL_GET."
                 yield warning(Code.NO_EFFECT, line.span(0), message, hint)
+    if isinstance(probe, SslGet) and probe.ca and probe.verify is None:
+        message = "ca has no effect without verify"
+        yield warning(Code.NO_EFFECT, place(at, "ca", word=0), message, "Add verify.")
     if isinstance(probe, SmtpCheck) and probe.hosts and probe.proxy_protocol:
         usual = USUAL_PORTS[probe.kind]
         if any(host.connect_port not in {None, usual} for host in probe.endpoints):

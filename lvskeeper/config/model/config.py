@@ -230,7 +230,7 @@ class VirtualServer(Protection, frozen=True, dict=True):
     flap_damping: tuple[int, float] | None = None
     inhibit_on_failure: bool = False
     virtualhost: str | None = None
-    alpha: bool = False
+    alpha: bool | None = None
     omega: bool = False
     quorum: int = 1
     hysteresis: int = 0
@@ -243,9 +243,9 @@ class VirtualServer(Protection, frozen=True, dict=True):
     sorry_server: SorryServer | None = None
     sorry_server_inhibit: bool = False
     sorry_server_lvs_method: Forwarding | None = None
-    check_vip: bool = False
+    check_vip: bool | None = None
     slow_start: float = 0.0
-    redispatch: bool = False
+    redispatch: bool | None = None
     on_server_down: float | Literal["keep"] = "keep"
     """Seconds until the clients of a failed server are reset."""
     ha_suspend: bool = False
@@ -488,16 +488,17 @@ class Config(Model, frozen=True):
         )
 
     @property
+    def manages_templates(self) -> bool:
+        """Whether the file leaves ``expire_quiescent_template`` to the daemon."""
+        defs = self.global_defs
+        return defs.lvs_manage_sysctls and "expire_quiescent_template" not in defs.ipvs_sysctls
+
+    @property
     def expires_templates(self) -> bool:
         """Whether the daemon sets ``expire_quiescent_template``, so that clients leave backups."""
-        defs = self.global_defs
-        return (
-            defs.lvs_manage_sysctls
-            and "expire_quiescent_template" not in defs.ipvs_sysctls
-            and any(
-                server.persistent and any(real.backup for real in server.real_servers)
-                for server in self.virtual_servers
-            )
+        return self.manages_templates and any(
+            server.persistent and any(real.backup for real in server.real_servers)
+            for server in self.virtual_servers
         )
 
     @property

@@ -15,9 +15,12 @@ Backup servers replace the primary servers while these have no quorum, or too ma
 They do not count for the quorum. A server that has served keeps its connections while the other
 kind of server serves: it stays live with weight 0. The sorry server serves if no backup server is
 up either.
+
+A server that joins others which are up *waits* until its checks have results. It is up meanwhile.
 """
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Set as AbstractSet
 from types import MappingProxyType
 from typing import Final, final
 
@@ -35,6 +38,7 @@ from lvskeeper.core.health.pool_effects import (
     QuorumMissing,
     QuorumPresent,
     ServerUp,
+    WaitEnded,
     WeightChanged,
     server_effect,
 )
@@ -43,6 +47,7 @@ from lvskeeper.core.health.pool_server import (
     Server,
     all_up,
     continued_checkers,
+    is_tested,
     unique_checks,
 )
 from lvskeeper.core.health.schedule import first_delay, spread
@@ -117,11 +122,14 @@ class Pool[K: Hashable]:
         self._servers: dict[K, PoolServer] = {}
         self._adopted = dict(weights)
         self._ordered = dict(ordered)
+        self._at_once: set[K] = set()
         places: Iterator[tuple[float, float]] | None = None
         for server in servers:
             key = server.key
             if key in self._servers:
                 raise ValueError(f"two servers of the pool are called {key}")
+            if not server.waits:
+                self._at_once.add(key)
             places = places or spread(str(key))
             prior = priors.get(key)
             up, checkers, has_agent = True, [], False
@@ -141,6 +149,7 @@ class Pool[K: Hashable]:
             )
             if has_agent:
                 made.weight = self._weigh(key, made)
+        self._waiting = self._newcomers(priors.keys())
         self._alpha = alpha
         self._sorry = sorry
         self._threshold = threshold
@@ -173,6 +182,11 @@ class Pool[K: Hashable]:
         """Return whether the server *key* has this check; a reload may have removed it."""
         server = self._servers.get(key)
         return server is not None and any(other is checker for other in server.checkers)
+
+    @property
+    def waiting(self) -> AbstractSet[K]:
+        """The new servers whose checks have no result yet."""
+        return self._waiting
 
     @property
     def has_quorum(self) -> bool:
@@ -279,6 +293,7 @@ class Pool[K: Hashable]:
                 elif server.up:
                     effects.append(ServerUp(key))
             self._set_weight(key, server, now)
+        self._waiting = self._newcomers(old.servers.keys() - old.waiting)
         self._has_quorum = old.has_quorum
         self._quorum_since = old.quorum_since
         self._backups_serve = old.backups_serve
@@ -314,9 +329,12 @@ class Pool[K: Hashable]:
         answered = key in self._adopted and known and checker.spec.weighs
         if answered:
             del self._adopted[key]
-        if not (turned or answered) and weight == checker.weight and shift == checker.shift:
-            return []  # the usual case, thousands of times a second
         effects: list[PoolEffect[K]] = []
+        if key in self._waiting and is_tested(server.checkers):
+            self._waiting.remove(key)
+            effects.append(WaitEnded(key))
+        if not (turned or answered) and weight == checker.weight and shift == checker.shift:
+            return effects  # the usual case, thousands of times a second
         flipped = False
         before = server.weight
         self._set_weight(key, server, now)
@@ -329,6 +347,17 @@ class Pool[K: Hashable]:
                 server.up, server.since, flipped = not server.up, now, True
             effects.append(server_effect(key, checker.spec, effect))
         return effects + self._update(now) if flipped or changed else effects
+
+    def _newcomers(self, known: AbstractSet[K]) -> set[K]:
+        """Return the servers that wait beside the *known* ones.
+
+        If all are new, none waits: the first to pass its check would get all clients.
+        """
+        servers = self._servers
+        if not any(servers[key].up and servers[key].weight for key in known if key in servers):
+            return set()
+        new = servers.keys() - known - self._at_once
+        return {key for key in new if servers[key].up and not is_tested(servers[key].checkers)}
 
     def _begin(self) -> None:
         if self._started:

@@ -84,6 +84,13 @@ class WeightChanged[K: Hashable](msgspec.Struct, frozen=True):
 
 
 @final
+class WaitEnded[K: Hashable](msgspec.Struct, frozen=True):
+    """A new server has the first results of its checks."""
+
+    key: K
+
+
+@final
 class QuorumGained(msgspec.Struct, frozen=True):
     """The live *weight* has reached the *needed* one."""
 
@@ -150,6 +157,7 @@ type PoolEffect[K: Hashable] = (
     | ServerHeld[K]
     | CheckUnknown[K]
     | WeightChanged[K]
+    | WaitEnded[K]
     | QuorumGained
     | QuorumLost
     | QuorumPresent

@@ -18,6 +18,8 @@ class Server[K: Hashable](msgspec.Struct, frozen=True):
     weight: int = 1
     checks: tuple[CheckSpec, ...] = ()
     backup: bool = False
+    waits: bool = False
+    """Whether it waits for its first check if it is added beside a server that is up."""
 
 
 @final
@@ -43,6 +45,14 @@ class PoolServer(msgspec.Struct, eq=False, gc=False):
     def returned(self) -> float:
         """Since when it has been up with a weight."""
         return max(self.since, self.weighted_since)
+
+
+def is_tested(checkers: Iterable[Checker]) -> bool:
+    """Return whether each check has a result, and repeats no failure. Agents need none."""
+    return all(
+        checker.spec.agent is not None or (checker.last is not None and not checker.failed)
+        for checker in checkers
+    )
 
 
 def unique_checks(checks: tuple[CheckSpec, ...]) -> Iterable[CheckSpec]:

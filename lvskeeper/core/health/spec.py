@@ -140,8 +140,10 @@ class Tls:
 
     verify: bool = False
     """Whether the certificate must be valid for the requested name or address."""
+    examines: bool = False
+    """Whether a result says if the certificate has expired or fails *ca*, although it passes."""
     ca: str = ""
-    """File of trusted authorities; empty means the system's."""
+    """File of trusted authorities; with *verify*, empty means the system's."""
     certificate: str = ""
     """File with the client certificate and its chain."""
     key: str = ""
@@ -153,7 +155,7 @@ class Tls:
     strict_close: bool = False
     """Whether a response that ends with the connection needs a TLS close_notify."""
     expiry: int = 0
-    """Days before the server's certificate expires at which that is reported; 0 means never."""
+    """Days before the server's certificate expires at which that is reported; 0 means after."""
 
 
 @final
@@ -464,6 +466,8 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False):
     """The last line of a script's output, with which *detail* ends."""
     cause: Cause | None = None
     """Why it has failed, if advice can follow from that."""
+    distrust: str = ""
+    """Why the written authorities do not accept a certificate that still passes the check."""
 
     @property
     def ok(self) -> bool:

@@ -23,12 +23,12 @@ def bare_segment(source: DestKey, target: DestKey, flags: int, sequence: int = 0
     return ip_packet(source.address, target.address, head + pack("!HHH", 0, checksum, 0))
 
 
-def ip_packet(source: Address, target: Address, segment: bytes) -> bytes:
-    """Return the TCP *segment* with an IP header, for a raw socket."""
+def ip_packet(source: Address, target: Address, segment: bytes, protocol: int = _TCP) -> bytes:
+    """Return *segment* with an IP header, for a raw socket."""
     if len(source) == 16:
-        return pack("!IHBB", 6 << 28, len(segment), _TCP, 64) + source + target + segment
+        return pack("!IHBB", 6 << 28, len(segment), protocol, 64) + source + target + segment
     # The kernel sets the checksum, the length and the identification (raw(7)).
-    head = pack("!BBHHHBBH", 0x45, 0, 20 + len(segment), 0, 0x4000, 64, _TCP, 0)
+    head = pack("!BBHHHBBH", 0x45, 0, 20 + len(segment), 0, 0x4000, 64, protocol, 0)
     return head + source + target + segment
 
 

@@ -34,7 +34,7 @@ class SynAnswer(NamedTuple):
 def read_answer(packet: bytes) -> SynAnswer | None:
     """Return the answer in an IP *packet*; ``None`` if it cannot answer a SYN."""
     try:
-        protocol, sender, payload = _split(packet)
+        protocol, sender, payload = split_packet(packet)
         if protocol == _TCP:
             acknowledged, flags = struct.unpack_from("!8xIxB", payload)
             if not (flags & ACK and flags & (SYN | RST)):
@@ -44,7 +44,7 @@ def read_answer(packet: bytes) -> SynAnswer | None:
         closed = _PORT_UNREACHABLE.get(protocol)
         if closed is None or payload[0] != closed[0]:
             return None
-        quoted_protocol, _, quoted = _split(payload[_ICMP_HEADER:])
+        quoted_protocol, _, quoted = split_packet(payload[_ICMP_HEADER:])
         kind = AnswerKind.REFUSED if payload[1] == closed[1] else AnswerKind.STOPPED
         (sequence,) = struct.unpack_from("!4xI", quoted)
     except IndexError, struct.error:  # too short
@@ -52,7 +52,7 @@ def read_answer(packet: bytes) -> SynAnswer | None:
     return SynAnswer(kind, sender, sequence) if quoted_protocol == _TCP else None
 
 
-def _split(packet: bytes) -> tuple[int, Address, bytes]:
+def split_packet(packet: bytes) -> tuple[int, Address, bytes]:
     """Return the protocol, the source and the payload of an IP *packet*."""
     if packet[0] >> 4 == 6:
         return packet[6], Address(packet[8:24]), packet[40:]

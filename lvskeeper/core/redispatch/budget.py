@@ -105,6 +105,14 @@ class Budget:
         self._spent += [now] * count
         return True
 
+    def has_spare(self, now: float) -> bool:
+        """Return whether a routine probe would leave enough for a failure."""
+        return self._left(now) > 2 * self.scope.size // 3
+
+    def is_in_use(self, now: float) -> bool:
+        """Return whether a connection still counts."""
+        return self._left(now) < self.scope.size
+
     def _left(self, now: float) -> int:
         self._spent = [at for at in self._spent if now - at <= WINDOW]
         return self.scope.size - len(self._spent)

@@ -5,6 +5,7 @@ number 0. For services with ``redispatch`` it does more:
 
 - It keeps each SYN in a set, until the server's SYN-ACK passes, or with DR and TUN the client's
   ACK. Other packets prove nothing, because clients repeat their data to a dead server.
+- It reports once a second that SYNs pass, so that an idle daemon need not read the sets.
 - It notes when each server has last answered a client in that way.
 - It drops the first refusal of each connection, so that the client repeats its SYN. The second one
   passes, or clients would hang where all servers refuse.
@@ -56,6 +57,9 @@ ALIVE_TIMEOUT: Final = 1.0
 
 These clients are connected already, and repeat nothing unless the daemon wakes them.
 """
+SYN_INTERVAL: Final = 1.0
+"""Seconds between two reports that SYNs pass."""
+SYN_PREFIX: Final = "syn"
 MAX_FIRST_ACKS: Final = 4 * MAX_ELEMENTS
 """Limit for the first ACKs of SYN cookies, which stay although their server answers."""
 MAX_SINGLE_ADDRESSES: Final = 1000
@@ -194,11 +198,17 @@ class Table:
     def _add_output(self) -> None:
         """Add the chains for packets to servers. They follow IPVS, and precede firewalls."""
         syns, acks = [], []
+        self._timed_set("announced", "type inet_proto", SYN_INTERVAL)
+        announce = (
+            "meta l4proto != @announced add @announced { meta l4proto } "
+            f'log prefix "{SYN_PREFIX}" group {report_group()} queue-threshold 1 snaplen 1'
+        )
+        self._chain("announce", [announce])
         for path in self._paths:
             if path.method is not Method.TUN:
                 # In one rule, nft would list these two without the protocol, and load that wrongly.
                 name = f"note_{path.method.value}{DIGIT[path.size]}"
-                self._chain(name, [f"update @{path.set_name} {{ {path.key()} }}"])
+                self._chain(name, [f"update @{path.set_name} {{ {path.key()} }}", "goto announce"])
                 syns.append(f"{_belongs_to(path)} goto {name}")
             if path.method is Method.DR:
                 acks.append(_end_element(path, path.key()))
@@ -221,6 +231,8 @@ class Table:
 
     def _tunnel_rules(self) -> Iterator[str]:
         tunnels = sorted(self._watched.tunnels, key=lambda found: (found.path.set_name, found[1:]))
+        if tunnels:
+            yield "meta skuid >= 0 accept"  # a probe at the VIP
         for path, match, start in tunnels:
             inner, key = Embedded(path.size, start), path.tunnel_key(start)
             packet = f"meta nfproto ipv{DIGIT[path.server_size]} {match} {inner.is_tcp}"
@@ -228,7 +240,7 @@ class Table:
             yield (
                 f"{packet} {inner.flags} & 0x12 == 0x02 "
                 f"{inner.endpoint(1)} @raw_services{DIGIT[path.size]} "
-                f"update @{path.set_name} {{ {key} }}"
+                f"update @{path.set_name} {{ {key} }} goto announce"
             )
 
     def _add_cookies(self) -> None:

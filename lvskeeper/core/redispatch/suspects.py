@@ -10,7 +10,7 @@ probe left, clients stand in: it gets a *trial*, in which it takes them again, a
 fails makes it unresponsive. Clients can also begin a failure then, but not after a false alarm.
 
 A server that has never answered the director cannot be unresponsive, because a firewall may admit
-only its clients. With ``redispatch``, each server is probed in advance, which measures the path.
+only its clients. With ``redispatch``, a check or a probe in advance measures the path.
 """
 
 import heapq
@@ -112,6 +112,11 @@ class Suspects:
         self._checks: dict[CheckSpec, None] = {}
         self._reconnects: set[Address] = set()
 
+    @property
+    def has_work(self) -> bool:
+        """Whether a probe or a review will be due."""
+        return bool(self.failing or self._unknown or self._first)
+
     def follow(
         self, in_advance: Collection[Target], exists: Callable[[Target], bool], now: float
     ) -> list[Target]:
@@ -134,7 +139,9 @@ class Suspects:
         self._just_failed.intersection_update(self.states)
         addresses = {target.server.address for target in self.states}
         self._budgets = {
-            key: kept for key, kept in self._budgets.items() if key.address in addresses
+            key: kept
+            for key, kept in self._budgets.items()
+            if key.address in addresses or kept.is_in_use(now)
         }
         self.changes += 1
         gone = [target for target in self._running if target not in self.states]
@@ -197,8 +204,17 @@ class Suspects:
 
     def is_unexplained(self, target: Target, sent: float) -> bool:
         """Return whether *target* has given no sign since a SYN left for it at the time *sent*."""
-        state = self.states[target]
+        state = self._measured(target)
         return sent > max(state.began, state.served - (state.round_trip or 0.0) - _TICK)
+
+    def _measured(self, target: Target) -> ProbeState:
+        """Return the state of *target*; without a probe in advance, its checks show the path."""
+        state = self.states.get(target) or self.states.setdefault(target, ProbeState())
+        if state.round_trip is None and target not in self._in_advance:
+            checkers = [checker for checker in self._checkers_of_port(target) if checker.answers]
+            if checkers:
+                state.round_trip = min(_round_trips(checkers), default=0.0)
+        return state
 
     def on_served(self, target: Target, at: float) -> None:
         """Note that *target* has answered a client at the time *at*."""
@@ -235,7 +251,7 @@ class Suspects:
 
     def is_decided(self, target: Target, sent: float, now: float) -> bool:
         """Return whether no probe will follow from a SYN that left at *sent*."""
-        state = self.states[target]
+        state = self._measured(target)
         if state.round_trip is None or sent < state.began:
             return now - sent >= MIN_ANSWER_TIMEOUT
         probing = target in self._running or target in self._first
@@ -313,8 +329,7 @@ class Suspects:
         )
         if not (scope.is_strict and checkers):
             return False
-        results = (checker.last for checker in checkers)
-        passed = [last.round_trip or last.elapsed for last in results if last and last.ok]
+        passed = _round_trips(checkers)
         state.round_trip, state.next_probe = min(passed, default=state.round_trip), inf
         if state.round_trip is None:
             self._repeat_in_advance(target, state, now)
@@ -473,8 +488,12 @@ class Suspects:
         ]
 
     def _budget(self, target: Target) -> Budget:
-        scope = self._servers.scope(target.server)
-        key = DestKey(target.server.address, scope.port)
+        return self.budget_of(target.server)
+
+    def budget_of(self, port: DestKey) -> Budget:
+        """Return the budget that *port* draws on."""
+        scope = self._servers.scope(port)
+        key = DestKey(port.address, scope.port)
         budget = self._budgets[key] = self._budgets.get(key) or Budget(scope)
         budget.scope = scope
         return budget
@@ -487,6 +506,11 @@ class Suspects:
     def _probe_in_advance(self, target: Target, due: float) -> None:
         self.states[target].next_probe = due
         heapq.heappush(self._unknown, (due, next(self._numbers), target))
+
+
+def _round_trips(checkers: Iterable[Checker]) -> list[float]:
+    results = (checker.last for checker in checkers)
+    return [last.round_trip or last.elapsed for last in results if last and last.ok]
 
 
 def _gets_answers_while_down(checker: Checker) -> bool:

@@ -1,14 +1,25 @@
-"""Decides which of the servers that fail their probes are suspects, and so get no new clients."""
+"""The rule for servers in doubt: they get no new clients while a better server can take them."""
 
 from collections.abc import Collection, Mapping
-from typing import NamedTuple
+from enum import IntEnum
+from typing import Final, NamedTuple
 
 from lvskeeper.core.health.pool import Serving, Share
 from lvskeeper.core.ipvs.types import DestKey
 
 
+class Doubt(IntEnum):
+    """Why a server that is up may not serve; the gravest reason comes first."""
+
+    FAILS = 0
+    """It fails probes at its own address."""
+    NOT_AT_VIP = 1
+    CERTIFICATE = 2
+    UNTESTED = 3
+
+
 class ProbeFailure(NamedTuple):
-    """How a real server fails its probes."""
+    """How a real server fails its probes, or why else it is in doubt."""
 
     since: float
     reason: str
@@ -18,10 +29,13 @@ class ProbeFailure(NamedTuple):
     """Whether it has refused them for longer than the retries of its checks take."""
     ports: frozenset[int] = frozenset()
     """The ports of the virtual server that it concerns; empty for all."""
+    doubt: Doubt = Doubt.FAILS
 
+
+UNTESTED: Final = ProbeFailure(0.0, "it waits for its first check", doubt=Doubt.UNTESTED)
 
 type Refusing = Mapping[str, Mapping[DestKey, ProbeFailure]]
-"""By virtual server: the real servers that answer probes, but refuse the LIPs of FULLNAT."""
+"""By virtual server: the real servers that are in doubt although they answer probes."""
 
 
 class Scheduling(NamedTuple):
@@ -53,14 +67,25 @@ def suspects_in(
 ) -> frozenset[DestKey]:
     """Return the *unresponsive* servers that get weight 0 at *port*; with 0, at all ports.
 
-    There are none if no other server can take their clients.
+    A server keeps its weight unless one with a lighter doubt, or none, can take its clients.
     """
     weights = {share.key: share.weight for share in serving.servers if share.live and share.weight}
-    failing = frozenset(
-        key
+    doubts = {
+        key: suspicion.doubt
         for key, suspicion in unresponsive.items()
         if key in weights and (not suspicion.ports or port in suspicion.ports)
-    )
+    }
+    for lightest in sorted(set(doubts.values()), reverse=True):
+        failing = frozenset(key for key, doubt in doubts.items() if doubt <= lightest)
+        if found := _dispensable(failing, weights, scheduling):
+            return found
+    return frozenset()
+
+
+def _dispensable(
+    failing: frozenset[DestKey], weights: Mapping[DestKey, int], scheduling: Scheduling
+) -> frozenset[DestKey]:
+    """Return the *failing* servers whose weight 0 harms no client of the others."""
     others = weights.keys() - failing
     if not others.difference(scheduling.full):
         return frozenset()

@@ -119,7 +119,7 @@ def compile_check(
         ),
         # keepalived uses delay_loop here, but then a dead server would get traffic for that time.
         warmup=first(check.warmup, given.warmup, server.warmup, default=0.0),
-        alpha=server.announce or first(check.alpha, given.alpha, default=server.alpha),
+        alpha=server.announce or first(check.alpha, given.alpha, server.alpha, default=False),
         damping=check.flap_damping or given.flap_damping or server.flap_damping,
         source=source,
         way=_way(server, real, members, check) if server.check_vip else None,
@@ -351,7 +351,8 @@ def _sni(check: SslGet, host: str) -> str:
 def _tls(check: SslGet, ssl: Ssl) -> health.Tls:
     ca, certificate, key = check.files(ssl)
     return health.Tls(
-        verify=check.verify,
+        verify=bool(check.verify),
+        examines=check.verify is None,
         ca=ca,
         certificate=certificate,
         key=key,

@@ -300,13 +300,15 @@ def _named(
     """Return *spec* with what depends on the addresses of *server*."""
     keys = tuple(dict.fromkeys(_keys(server, members)))
     host = max((key.family.host_prefix for key in keys), default=32)
+    obstacle = server.redispatch_obstacle(members)
     return replace(
         spec,
         name=label_of(server, members) if server.group else str(keys[0]),
         keys=keys,
         prefix=first(server.persistence_granularity, default=host),
         label=f"[{server.group}]:{position}" if server.group else service_label(keys[0]),
-        redispatch=server.redispatch and not server.redispatch_obstacle(members),
+        redispatch=False if server.redispatch and obstacle else server.redispatch,
+        can_redispatch=not obstacle,
     )
 
 
@@ -354,6 +356,7 @@ def _virtual_server(
         slow_start=server.slow_start if server.lb_algo in WEIGHING else 0.0,
         access=compile_access(server),
         fast_path=server.fast_path,
+        check_vip=server.check_vip,
     )
 
 
@@ -443,7 +446,8 @@ def _real_server(
         lower=given.lthreshold,
         tunnel=_tunnel(kind),
         inhibit_on_failure=first(given.inhibit_on_failure, default=server.inhibit_on_failure),
-        alpha=server.announce or first(given.alpha, default=server.alpha),
+        alpha=server.announce or first(given.alpha, server.alpha, default=False),
+        serves_at_once=False in (server.alpha, given.alpha, *(it.alpha for it in given.checks)),
         checks=tuple(compile_check(server, real, members, check, common) for check in given.checks),
         notify_up=script(given.notify_up, defaults),
         notify_down=script(given.notify_down, defaults),

@@ -16,6 +16,7 @@ from typing import Final, final
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.ipvs.kernel_info import Timeouts
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceKey
+from lvskeeper.core.redispatch.weights import Doubt
 from lvskeeper.core.sync.exchange import Exchange
 from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.core.sync.transfer.conntrackd import Mode
@@ -41,6 +42,7 @@ from lvskeeper.daemon.director.programs.toa_programs import ToaPrograms
 from lvskeeper.daemon.director.programs.vip_checks import VipChecks
 from lvskeeper.daemon.director.redispatch.handshakes import Handshakes
 from lvskeeper.daemon.director.redispatch.refused_lips import RefusedLips
+from lvskeeper.daemon.director.redispatch.vip_probing import VipProbing
 from lvskeeper.daemon.director.rules.connection_timeouts import ConnectionTimeouts
 from lvskeeper.daemon.director.rules.direct_hold import DirectHold
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
@@ -59,6 +61,7 @@ from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
 from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.director.services.overrides import Overrides
 from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
+from lvskeeper.daemon.director.services.sticky_clients import StickyClients
 from lvskeeper.daemon.director.services.virtual_servers import (
     VirtualServers,
     VirtualServerState,
@@ -170,8 +173,10 @@ class Reconciler:
         self._cookies = ServiceCookies(self, self.nft_ruleset)
         self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
         handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
-        lips = RefusedLips(self, self.virtual_servers, handshakes.on_refused_lips)
+        lips = RefusedLips(self, self.virtual_servers, partial(handshakes.on_doubts, Doubt.FAILS))
         handshakes.on_failed_client = lips.on_failed_client
+        self.health.certificates.report = partial(handshakes.on_doubts, Doubt.CERTIFICATE)
+        self._templates = StickyClients(self, self.virtual_servers)
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),
@@ -182,6 +187,8 @@ class Reconciler:
             self._client_resets,
             handshakes,
             lips,
+            VipProbing(self, self.virtual_servers, handshakes),
+            self._templates,
             agents,
             LipUsageMonitor(self, self._frees_local_ports),
             ConnectionTimeouts(self, self._note_own_timeouts),
@@ -516,6 +523,7 @@ class Reconciler:
         await self.retrying.guarded("UDP flows of drains", move_flows)
 
         outcome = await table.sync(keys)
+        self._templates.follow(changed)
 
         self.vips.hold(changed, table.unserved(keys))
         await self.retrying.guarded("virtual addresses", self.vips.reconcile)

@@ -13,6 +13,7 @@ from lvskeeper.core.health.pool import Pool, Serving, Share
 from lvskeeper.core.health.slow_start import STEPS
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceFlag
+from lvskeeper.core.redispatch.weights import Doubt
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.overrides import Overrides
@@ -331,6 +332,7 @@ def _view_server(
         refused_client=None if refused_at is None else max(0.0, now - refused_at),
         redispatch=_view_redispatch(virtual, share, now, suspect=suspect),
         filtered_on=filtered_on,
+        waits=share.key in virtual.pool.waiting and state.weight > share.weight == 0,
     )
 
 
@@ -338,11 +340,14 @@ def _view_redispatch(
     virtual: VirtualServerState, share: Share[DestKey], now: float, *, suspect: bool
 ) -> RedispatchView | None:
     known, key = virtual.redispatch, share.key
-    if not (virtual.spec.redispatch or key in known.unresponsive):
+    suspicion = known.unresponsive.get(key)
+    if suspicion and suspicion.doubt is not Doubt.FAILS and not suspect:
+        suspicion = None  # it answers its probes
+    if not (virtual.spec.redispatch or suspicion or known.moved[key]):
         return None
     if not virtual.pool.servers[key].up:
         return RedispatchView(known.moved[key])
-    if (suspicion := known.unresponsive.get(key)) is None:
+    if suspicion is None:
         return RedispatchView(known.moved[key], unprobed=known.unprobed.get(key, ""))
     lasts = max(0.0, now - suspicion.since)
     reason = suspicion.reason

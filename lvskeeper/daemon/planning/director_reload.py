@@ -81,6 +81,7 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
     "suspends": ("ha_suspend", Effect.NOTHING),
     "announce": ("announce", Effect.NOTHING),
     "redispatch": ("redispatch", Effect.NOTHING),
+    "check_vip": ("check_vip", Effect.NOTHING),
     "slow_start": ("slow_start", Effect.NOTHING),
     "access": ("access rules", Effect.IN_PLACE),
     "fast_path": ("fast_path", Effect.IN_PLACE),
@@ -88,13 +89,14 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
 _IN_TABLE: Final = frozenset(
     {
         "name", "keys", "scheduler", "real_servers", "flags", "persistence", "prefix", "engine",
-        "established", "defence", "vip_device",
+        "established", "defence", "vip_device", "can_redispatch",
     }
 )  # fmt: skip
 """Fields of a virtual server whose changes show in the table, or are compared separately."""
 _SERVER: Final[dict[str, Meaning]] = {
     "checks": ("checks", Effect.NOTHING),
     "alpha": ("alpha", Effect.NOTHING),
+    "serves_at_once": ("alpha no", Effect.NOTHING),
     "inhibit_on_failure": ("inhibit_on_failure", Effect.NOTHING),
     "notify_up": ("notify_up", Effect.NOTHING),
     "notify_down": ("notify_down", Effect.NOTHING),

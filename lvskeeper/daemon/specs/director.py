@@ -70,6 +70,8 @@ class RealServerSpec(Struct, frozen=True, omit_defaults=True, gc=False):
     tunnel: TunnelSpec = PLAIN_TUNNEL
     inhibit_on_failure: bool = False
     alpha: bool = False
+    serves_at_once: bool = False
+    """``alpha no``: when it is added, it does not wait for its first check."""
     checks: tuple[CheckSpec, ...] = ()
     notify_up: Script | None = None
     notify_down: Script | None = None
@@ -191,8 +193,16 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     """Whether its scheduler must choose the same servers on all nodes of a cluster."""
     access: Access | None = None
     fast_path: bool = False
-    redispatch: bool = False
-    """Whether it has that keyword, and the keyword can work."""
+    redispatch: bool | None = None
+    """The keyword, if it is written; false if it cannot work."""
+    can_redispatch: bool = False
+    check_vip: bool | None = None
+    """The keyword, if it is written."""
+
+    @property
+    def moves_clients(self) -> bool:
+        """Whether it has ``redispatch``, by that keyword or by default."""
+        return self.can_redispatch if self.redispatch is None else self.redispatch
 
     @property
     def addresses(self) -> tuple[Address, ...]:

@@ -47,7 +47,8 @@ _REPLY_SIZE: Final = 8192
 """Bytes. The limit of the first part of a dump (``NLMSG_GOODSIZE``)."""
 _ENTRY: Final = Struct("=B3xiHBx")
 """``struct ndmsg``: family, device, state, flags."""
-_STATISTICS, _DESTINATION, _DEVICE, _PROTOCOL = 7, 1, 8, 12
+_STATISTICS, _DESTINATION, _LINK_ADDRESS, _DEVICE, _PROTOCOL = 7, 1, 2, 8, 12
+_MAC_SIZE: Final = 6
 _OWN_PROTOCOL: Final = b"\x4c"
 """Marks the reserved entries, as ``proto 76``, so that a later process finds them."""
 _OVERFLOWS: Final = Struct("=80xQ")
@@ -109,6 +110,23 @@ def recent_neighbours(device: int, limit: int) -> list[Address]:
             parts = channel.stream_parts(message(_GET, NLM_F_REQUEST | NLM_F_DUMP, 1, body), 1)
             found += islice(_resolved(islice(parts, MAX_READ), device), limit)
     return [address for _, address in sorted(found)]
+
+
+def ethernet_addresses() -> dict[tuple[Address, int], bytes]:
+    """Return the MAC address of each resolved host, by its address and device."""
+    found = {}
+    request = message(_GET, NLM_F_REQUEST | NLM_F_DUMP, 1, _ENTRY.pack(socket.AF_UNSPEC, 0, 0, 0))
+    with (
+        contextlib.suppress(OperatorError, NetlinkError, NetlinkLostError),
+        contextlib.closing(NetlinkChannel(open_route_socket)) as channel,
+    ):
+        for data, start, end in channel.stream_parts(request, 1):
+            _, device, _, _ = _ENTRY.unpack_from(data, start + HEADER_SIZE)
+            places = walk(data, start + HEADER_SIZE + _ENTRY.size, end)
+            entry = {kind: data[first:last] for kind, first, last in places}
+            if len(mac := entry.get(_LINK_ADDRESS, b"")) == _MAC_SIZE:
+                found[Address(entry[_DESTINATION]), device] = mac
+    return found
 
 
 def _resolved(parts: Iterable[Part], device: int) -> Iterator[tuple[bool, Address]]:

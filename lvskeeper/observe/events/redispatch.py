@@ -8,9 +8,9 @@ from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
 @final
 class RealServerSuspect(Event, frozen=True):
-    """A real server has refused a client and a probe; with `redispatch`, also if it was silent.
+    """A real server fails a client and a probe, or at the VIP, or has an invalid certificate.
 
-    It has weight 0 until it answers again, or its checks take it down. It keeps its connections.
+    It has weight 0 until that ends, or its checks take it down. It keeps its connections.
     """
 
     NAME: ClassVar = "real_server_suspect"
@@ -18,7 +18,7 @@ class RealServerSuspect(Event, frozen=True):
     PROBLEMS: ClassVar = (Kind.SERVER_SUSPECT,)
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
-    reason: Annotated[str, "how the probe failed"]
+    reason: Annotated[str, "how it fails"]
 
 
 @final

@@ -338,6 +338,8 @@ def _server_row(server: ServerView, virtual: VirtualView, delay: float, *, wide:
 def server_notes(server: ServerView, virtual: VirtualView, delay: float) -> str:
     """Return why *server* is down, or gets fewer or more clients than usual."""
     notes = [why_down(server), *_redispatch_notes(server.redispatch)]
+    if server.waits:
+        notes.append("waits for its first check")
     if server.starting < 100:
         notes.append(f"slow start: {server.starting}%")
     if server.backup:

@@ -158,12 +158,12 @@ class TrafficView(Struct, frozen=True, gc=False):
 
 @final
 class RedispatchView(Struct, frozen=True, gc=False):
-    """What the probes show of one real server; without ``redispatch``, only while it fails them."""
+    """What the probes show of one real server, or why else it is a suspect."""
 
     moved: int = 0
     """Clients that were moved from it to another server since the IPVS process started."""
     suspect: bool = False
-    """Whether it is up, but has weight 0 because it fails the probes."""
+    """Whether it is up, but has weight 0 because of *failure*."""
     failure: str = ""
     """How it fails the probes; empty if it does not. It is no suspect if all servers fail them."""
     for_seconds: float | None = None
@@ -210,9 +210,11 @@ class ServerView(Struct, frozen=True, gc=False):
     refused_client: float | None = None
     """Seconds since it refused a client and so started a probe; ``None`` if it never did."""
     redispatch: RedispatchView | None = None
-    """``None`` without that keyword."""
+    """``None`` if that keyword is not written, and there is nothing to say."""
     filtered_on: str = ""
     """While it is silent, the interface on which strict ``rp_filter`` drops its packets."""
+    waits: bool = False
+    """Whether it is new, and has weight 0 until its checks have results."""
 
     @property
     def suspect(self) -> bool:

@@ -27,7 +27,7 @@ SHOWN: Final = {
     "silent backups_serve cookies blocked",
     "ServerView": "name up serving weight configured effective forward for_seconds checks "
     "override traffic upper refused silent starting backup reset_after refused_client redispatch "
-    "filtered_on",
+    "filtered_on waits",
     "CheckView": "name state up for_seconds ok detail age took due failed attempts every cause "
     "remedy said phase reason diagnosis",
     "Diagnosis": "cause refusal",

@@ -64,7 +64,7 @@ def play(story, mode):
     }  # fmt: skip
     direct = story.method == "DR"
     network = Network(loop, service, servers, VIP, direct=direct, hides=mode == REDISPATCH)
-    spec = _compiled(story.text("redispatch" if mode == REDISPATCH else ""))
+    spec = _compiled(story.text("redispatch" if mode == REDISPATCH else "redispatch no"))
     with pytest.MonkeyPatch.context() as patch, asyncio.Runner(loop_factory=lambda: loop) as runner:
         _replace_kernel(patch, loop, servers, network, reports=mode != PLAIN)
         events, homes = runner.run(_serve(story, spec, service, network))
@@ -82,7 +82,7 @@ def play(story, mode):
 
 
 def _replace_kernel(patch, loop, servers, network, *, reports):
-    def watch(on_refusal):
+    def watch(on_refusal, _on_syn):
         if reports:
             network.on_refusal = on_refusal
         return SimpleNamespace(drain=None)

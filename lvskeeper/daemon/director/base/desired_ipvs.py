@@ -20,6 +20,7 @@ from lvskeeper.core.health.pool_effects import (
     QuorumLost,
     ServerDown,
     ServerUp,
+    WaitEnded,
     WeightChanged,
 )
 from lvskeeper.core.health.pool_server import Server
@@ -49,6 +50,7 @@ _WITH_FALLBACK: Final = frozenset({"sh", "mh"})
 
 _CHANGING: Final = (
     ServerUp, ServerDown, WeightChanged, QuorumGained, QuorumLost, BackupsServe, BackupsRest,
+    WaitEnded,
 )  # fmt: skip
 
 _PASSING_OVER: Final = {"dh": "lblc"}
@@ -82,7 +84,7 @@ def make_pool(
     """Return the health state of *virtual*, not yet started; *prior* is the adopted state."""
     return Pool(
         [
-            Server(server_key(item), item.weight, item.checks, item.backup)
+            Server(server_key(item), item.weight, item.checks, item.backup, not item.serves_at_once)
             for item in virtual.real_servers
         ],
         virtual.quorum,

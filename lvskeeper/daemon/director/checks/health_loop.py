@@ -24,7 +24,6 @@ from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.daemon.director.checks.agent_check import probe_agent
 from lvskeeper.daemon.director.checks.bfd_check import BfdProber
-from lvskeeper.daemon.director.checks.certificate_expiry import CertificateExpiry
 from lvskeeper.daemon.director.checks.file_budget import WANTED_FILES, room_for_checks
 from lvskeeper.daemon.director.checks.incomplete_pages import IncompletePages
 from lvskeeper.daemon.director.checks.probe_history import GOOD, ProbeHistory
@@ -37,6 +36,7 @@ from lvskeeper.daemon.director.checks.probe_targets import (
     Target,
 )
 from lvskeeper.daemon.director.checks.script_check import ScriptProber
+from lvskeeper.daemon.director.checks.server_certificates import ServerCertificates
 from lvskeeper.daemon.director.checks.shortages import Shortages
 from lvskeeper.daemon.ipc.bfd import SessionChanged
 from lvskeeper.daemon.runtime.open_files import allow_open_files
@@ -85,7 +85,7 @@ class HealthLoop:
         self._emit = emit
         self._files: FileProber | None = None
         self._sessions = BfdProber()
-        self._expiry = CertificateExpiry(emit)
+        self.certificates: Final = ServerCertificates(emit)
         self._incomplete = IncompletePages(emit)
         self._tls_files: Final = UnusableTlsFiles(emit)
         self.shortages: Final = Shortages(lambda: self._runner.first_packets)
@@ -121,7 +121,7 @@ class HealthLoop:
     def problems(self) -> Iterator[Problem]:
         """Yield what the checks have found besides their results."""
         yield from self._tls_files.problems()
-        yield from self._expiry.problems()
+        yield from self.certificates.problems()
 
     @asynccontextmanager
     async def hold(self) -> AsyncIterator[None]:
@@ -186,7 +186,7 @@ class HealthLoop:
                 await time_slice.yield_if_used()
         self._complete = True
         self._abandon_probes()
-        self._expiry.follow(pools)
+        self.certificates.follow(pools)
         self._incomplete.follow(pools)
         self._arm()
 
@@ -360,7 +360,9 @@ class HealthLoop:
         if result.offer is not None and member.checker.spec.address == key.address:
             self._on_offer(member.name, key, result.offer)
         if result.expires is not None:
-            self._expiry.note(member.name, key, member.checker, result.expires)
+            self.certificates.note(
+                member.name, key, member.checker, result.expires, result.distrust
+            )
         if result.remark:
             self._incomplete.note(member.name, key, member.checker, result.remark)
 

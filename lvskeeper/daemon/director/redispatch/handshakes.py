@@ -9,24 +9,27 @@ its client is moved.
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import Final, final, override
 
 from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_effects import PoolEffect
 from lvskeeper.core.health.spec import ForwardingPath
 from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch.budget import Budget
 from lvskeeper.core.redispatch.rules import TABLE, Table, Watched
-from lvskeeper.core.redispatch.weights import Refusing
+from lvskeeper.core.redispatch.weights import Doubt, Refusing
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.redispatch.probing import Probing
 from lvskeeper.daemon.director.redispatch.redispatcher import Redispatcher
 from lvskeeper.daemon.director.redispatch.target_index import TargetIndex
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
-from lvskeeper.daemon.specs.director import DirectorSpec
+from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError, for_operator
 from lvskeeper.kernel.nft.refusals import RefusalWatch
 from lvskeeper.kernel.nft.small_table import SmallTable
+from lvskeeper.kernel.system.sysctls import RESCHEDULES, read_number
 from lvskeeper.units import Address
 
 POLL_INTERVAL: Final = 0.1
@@ -38,7 +41,7 @@ class Handshakes(Component):
     """Keeps the table that watches handshakes, and passes on what it finds.
 
     If the kernel cannot have that table, each server is checked at its interval. That is a problem
-    only for a configuration with ``redispatch``.
+    only where ``redispatch`` is written.
     """
 
     def __init__(
@@ -64,29 +67,50 @@ class Handshakes(Component):
         self._health.use_marks(marks)
         self._probing.use_marks(marks)
 
-    def on_refused_lips(self, servers: Refusing) -> None:
-        """Make suspects of the *servers*, which refuse the LIPs."""
-        self._probing.on_refused_lips(servers)
+    def on_doubts(self, doubt: Doubt, servers: Refusing) -> None:
+        """Make suspects of the *servers*; they replace the earlier ones with this *doubt*."""
+        self._probing.on_doubts(doubt, servers)
+
+    def budget(self, port: DestKey) -> Budget:
+        """Return the budget of connections to *port*."""
+        return self._probing.suspects.budget_of(port)
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
         native = self._director.client.traits.native_fullnat
-        index = await asyncio.to_thread(TargetIndex, spec, redispatch=not native)
+        if native:
+            await self._follow(spec, lambda _: False)
+            return
+        # The default changes no sysctl, and does not endanger what works without it.
+        if read_number(RESCHEDULES.name) != 0 and any(
+            virtual.moves_clients and not virtual.redispatch for virtual in spec.virtual_servers
+        ):
+            with contextlib.suppress(OperatorError):
+                if await self._follow(spec, attrgetter("moves_clients")):
+                    return
+        await self._follow(spec, attrgetter("redispatch"))
+
+    async def _follow(
+        self, spec: DirectorSpec, moves: Callable[[VirtualServerSpec], object]
+    ) -> bool:
+        """Watch *spec*, with ``redispatch`` where *moves* says so; return whether that works."""
+        index = await asyncio.to_thread(TargetIndex, spec, moves)
         try:
             await self._watch_for(index.watched)
         except (OperatorError, OSError) as failure:
             await self._stop_watching()
-            await self._redispatcher.follow(TargetIndex(DirectorSpec()))
-            if index.by_target:
+            await self._redispatcher.follow(TargetIndex(spec, lambda _: False))
+            if index.is_demanded:
                 error = for_operator(failure)
                 message = f"`redispatch` does not work: {error.message}"
                 raise OperatorError(message, status=error.status, hint=error.hint) from failure
-        else:
-            await self._redispatcher.follow(index)
+            return False
+        await self._redispatcher.follow(index)
+        return True
 
     async def _watch_for(self, watched: Watched) -> None:
-        if self._watch is None and watched.reporting:
-            self._watch = RefusalWatch(self._on_refusal)
+        if self._watch is None and (watched.reporting or watched.paths):
+            self._watch = RefusalWatch(self._on_refusal, self._probing.on_syn)
             asyncio.get_running_loop().add_reader(self._watch, self._watch.drain)
         if watched != self._watched:
             await asyncio.to_thread(self._write, watched)

@@ -11,8 +11,9 @@ from lvskeeper.core.health.pool_effects import PoolEffect, ProbeFailed, ServerDo
 from lvskeeper.core.health.spec import CheckSpec, ForwardingPath, ProbeResult
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.core.redispatch.probe_state import Target
+from lvskeeper.core.redispatch.rules import SYN_INTERVAL
 from lvskeeper.core.redispatch.suspects import Suspects
-from lvskeeper.core.redispatch.weights import ProbeFailure, Refusing, all_refuse, joined
+from lvskeeper.core.redispatch.weights import Doubt, ProbeFailure, Refusing, all_refuse, joined
 from lvskeeper.daemon.director.base.component import Director
 from lvskeeper.daemon.director.checks.health_loop import HealthLoop
 from lvskeeper.daemon.director.redispatch.probed_servers import ProbedServers
@@ -27,6 +28,8 @@ from lvskeeper.observe.events import redispatch as events
 from lvskeeper.observe.events.health import ClientRefused
 from lvskeeper.units import format_address
 
+READING_TIMEOUT: Final = SYN_INTERVAL + 1.5
+"""Seconds for which the sets are read after a report of SYNs; a waiting client repeats its SYN."""
 UNPROBED_AFTER: Final = 3
 """Failed probes after which a server that is up, and has never answered, is reported."""
 
@@ -48,9 +51,12 @@ class Probing:
         self._marks: Mapping[ForwardingPath, int] = {}
         self._changes = 0
         """The changes of the unresponsive servers that the virtual servers know of."""
-        self._refusing_lips: Refusing = {}
+        self._doubts: dict[Doubt, Refusing] = {}
+        self._reads_until = -inf
         self._by_name: dict[str, dict[DestKey, ProbeFailure]] = {}
         """The unresponsive servers of each virtual server that has one."""
+        self._failing: set[str] = set()
+        """The virtual servers in which one of them fails its probes."""
         self._reported: dict[str, dict[int, frozenset[DestKey]]] = {}
         """The suspects among them, as :meth:`VirtualServerState.suspects` returns them."""
         self._measured_at: dict[str, float] = {}
@@ -63,10 +69,10 @@ class Probing:
     def follow(self, index: TargetIndex) -> None:
         """Continue with the servers of a new configuration."""
         self._servers.index = index
-        for target in self.suspects.follow(index.by_target, index.exists, time.monotonic()):
+        for target in self.suspects.follow(index.in_advance, index.exists, time.monotonic()):
             assert self._prober is not None
             self._prober.cancel(target)
-        if index.by_target or self._reported:
+        if index.watched.paths or self._by_name or self._reported:
             self.news.set()
 
     def use_marks(self, marks: Mapping[ForwardingPath, int]) -> None:
@@ -93,16 +99,24 @@ class Probing:
                         virtual.redispatch.refused[member.key] = now
         self._start_probes()
 
-    def on_refused_lips(self, servers: Refusing) -> None:
-        """Treat *servers* as unresponsive, whatever their probes find."""
-        self._refusing_lips = servers
+    def on_syn(self) -> None:
+        """Run :meth:`update` regularly for a while, because clients connect."""
+        self._reads_until = time.monotonic() + READING_TIMEOUT
+        self.is_needed.set()
+
+    def on_doubts(self, doubt: Doubt, servers: Refusing) -> None:
+        """Treat *servers* as unresponsive because of *doubt*, whatever their probes find."""
+        if servers == self._doubts.get(doubt, {}):
+            return
+        self._doubts[doubt] = servers
         self._find_unresponsive()
         self.news.set()
 
     def on_health(self, name: str, effects: Iterable[PoolEffect[DestKey]]) -> None:
         """Learn what the checks of the virtual server *name* have found."""
         virtual = self._virtual_servers.get(name)
-        if virtual is None or not (virtual.spec.redispatch or name in self._reported):
+        index = self._servers.index
+        if virtual is None or not (index.probes_in_advance(name) or name in self._by_name):
             return
         self.news.set()
         for effect in effects:
@@ -125,7 +139,9 @@ class Probing:
         if self._mark_suspects(now, all_of_them=news):
             news = True
         self._start_checks()
-        if self._servers.index.by_target or self.suspects.failing or self._reported:
+        index = self._servers.index
+        is_watching = index.is_demanded or index.watched.cookies or now < self._reads_until
+        if is_watching or self.suspects.has_work or self._measured_at:
             self.is_needed.set()
         else:
             self.is_needed.clear()
@@ -169,7 +185,7 @@ class Probing:
         self.suspects.on_result(target, result, now)
         if failure := self.suspects.states[target].failure:
             self._note_unprobed(target, failure)
-        if target in self.suspects.failing:
+        if self.suspects.has_work:
             self.is_needed.set()
         self._start_probes()
         self._start_checks()
@@ -181,8 +197,9 @@ class Probing:
             return
         if reason and target in self.suspects.failing:
             return  # it has answered a check
-        for member in self._servers.index.by_target.get(target, ()):
-            if (virtual := self._virtual_servers.get(member.virtual)) is None:
+        for member in self._servers.index.of_target(target):
+            virtual = self._virtual_servers.get(member.virtual)
+            if virtual is None or not virtual.spec.redispatch:
                 continue
             unprobed = virtual.redispatch.unprobed
             if reason and member.key not in unprobed:
@@ -197,8 +214,10 @@ class Probing:
                 if suspicion.refuses or index.moves_clients(member):
                     servers = self._by_name.setdefault(member.virtual, {})
                     servers[member.key] = joined(servers.get(member.key), suspicion, member.port)
-        for name, refusing in self._refusing_lips.items():
-            self._by_name[name] = {**refusing, **self._by_name.get(name, {})}
+        self._failing = set(self._by_name)
+        for _, by_name in sorted(self._doubts.items()):  # the gravest doubt counts
+            for name, doubted in by_name.items():
+                self._by_name[name] = {**doubted, **self._by_name.get(name, {})}
 
     def _mark_suspects(self, now: float, *, all_of_them: bool) -> bool:
         """Pass the unresponsive servers to their virtual servers; return whether suspects change.
@@ -211,9 +230,11 @@ class Probing:
             if (virtual := self._virtual_servers.get(name)) is None:
                 self._reported.pop(name, None)
                 continue
-            if not (all_of_them or virtual.spec.redispatch or name in measured):
-                continue
             servers, full = self._by_name.get(name, {}), frozenset[DestKey]()
+            # Other doubts may last for months, and for all servers.
+            moves = virtual.spec.moves_clients and name in self._failing
+            if not (all_of_them or moves or name in measured):
+                continue
             if name in measured:
                 full = virtual.full_servers(self._director.client)
             elif name in self._measured_at:

@@ -70,6 +70,8 @@ class Redispatcher:
             try:
                 waiting, complete = self._clients.sample(watched.paths)
                 self._report(waiting)
+                if waiting:
+                    self._probing.on_syn()
             finally:
                 news = self._probing.update()  # suspects must return even if the reading fails
             if news or waiting:

@@ -1,14 +1,15 @@
 """Finds in a configuration what the table of handshakes must watch, and which servers to probe."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from operator import attrgetter
 from typing import Final, NamedTuple, final
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import ANYWHERE, CheckKind, CheckSpec
-from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol
+from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Forward, Protocol, ServiceKey
 from lvskeeper.core.redispatch.budget import Scope, scopes_of
 from lvskeeper.core.redispatch.paths import Handshake, Method, Path, Tunnel, tunnels_of
 from lvskeeper.core.redispatch.probe_state import Target
@@ -49,6 +50,8 @@ class _Host(Struct):
     by_server: dict[tuple[str, DestKey], dict[Target, None]] = {}
     by_port: dict[int, dict[Target, None]] = {}
     """By the port whose refusals concern them; 0 stands for any."""
+    by_route: dict[Route, list[PoolMember]] = {}
+    """Only those with ``redispatch``."""
 
     def add(self, member: PoolMember, port: int) -> None:
         self.by_target.setdefault(member.target, []).append(member)
@@ -61,37 +64,44 @@ class TargetIndex:
     """The real servers that can become suspects, by everything that names them in a report.
 
     With ``redispatch`` a probe goes to the port of the clients. Without it, only a refusal starts
-    one, and it goes to the port of a check. These members are found only when they are needed.
+    one, and it goes to the port of a check. The members are found only when they are needed.
     """
 
-    def __init__(self, spec: DirectorSpec, *, redispatch: bool = True) -> None:
-        """Read *spec*; without *redispatch*, as if it lacked that keyword. It may take long."""
+    def __init__(
+        self,
+        spec: DirectorSpec,
+        moves: Callable[[VirtualServerSpec], object] = attrgetter("moves_clients"),
+    ) -> None:
+        """Read *spec*; *moves* selects those with ``redispatch``. It may take long."""
         self._spec = spec
-        self._by_route: dict[Route, list[PoolMember]] = {}
-        self.by_target: dict[Target, list[PoolMember]] = {}
-        """Only those with ``redispatch``."""
-        self._by_name: dict[str, list[PoolMember]] = {}
-        self._by_address: dict[Address, list[PoolMember]] = {}
+        self.in_advance: dict[Target, None] = {}
+        """The targets whose path a probe must measure; for the others a check does that."""
+        self._probed_in_advance: set[str] = set()
         self._hosts: dict[Address, _Host] = {}
-        self._plain_targets: dict[str, list[Target]] = {}
+        self._targets: dict[str, list[Target]] = {}
         self._paths: set[Path] = set()
         self._tunnels: set[Tunnel] = set()
-        virtuals = [item for item in spec.virtual_servers if redispatch and item.redispatch]
+        self._nat_servers: set[DestKey] = set()
+        virtuals = list(filter(moves, spec.virtual_servers))
+        self._moving = {virtual.name for virtual in virtuals}
+        self.is_demanded = any(virtual.redispatch for virtual in virtuals)
+        """Whether the keyword is written for one of them."""
         for virtual in virtuals:
             self._add(virtual)
         self.watched = Watched(
-            reporting=frozenset(_reporting(spec)),
+            reporting=frozenset(_reporting(spec, self._moving)),
             paths=frozenset(self._paths),
             tunnels=frozenset(self._tunnels),
             services=_services(virtuals),
             cookies=_services(virtual for virtual in virtuals if virtual.syn_proxy),
             tracked=_services(filter(needs_conntrack, virtuals)),
-            servers=frozenset(server for vip, server in self._by_route if not vip),
+            servers=frozenset(self._nat_servers),
         )
 
     def of(self, handshake: Handshake) -> list[PoolMember]:
         """Return the members that *handshake* may belong to; usually there is one."""
-        return self._by_route.get((handshake.vip, handshake.server), [])
+        server = handshake.server
+        return self._host(server.address).by_route.get((handshake.vip, server), [])
 
     def of_target(self, target: Target) -> Sequence[PoolMember]:
         """Return the members of *target*, with ``redispatch`` and without."""
@@ -103,17 +113,18 @@ class TargetIndex:
 
     def exists(self, target: Target) -> bool:
         """Return whether *target* has a member."""
-        return target in self.by_target or bool(self.of_target(target))
+        return target in self.in_advance or bool(self.of_target(target))
 
     def in_virtual(self, name: str) -> Iterable[Target]:
         """Return the targets of the real servers of the virtual server *name*."""
-        if name in self._by_name:
-            return (member.target for member in self._by_name[name])
-        if name not in self._plain_targets:
+        if name not in self._targets:
             virtual = self._virtuals[name]
-            members = (_plain_member(virtual, server) for server in virtual.real_servers)
-            self._plain_targets[name] = [member.target for member in members if member]
-        return self._plain_targets[name]
+            self._targets[name] = [
+                member.target
+                for server in virtual.real_servers
+                for member in self._members(virtual, server)
+            ]
+        return self._targets[name]
 
     def refusing(self, server: DestKey) -> Mapping[Target, bool]:
         """Return the targets to probe if *server* has refused a client, and if at another port."""
@@ -123,7 +134,11 @@ class TargetIndex:
 
     def moves_clients(self, member: PoolMember) -> bool:
         """Return whether *member* has ``redispatch``."""
-        return member.virtual in self._by_name
+        return member.virtual in self._moving
+
+    def probes_in_advance(self, name: str) -> bool:
+        """Return whether the virtual server *name* has a target in :attr:`in_advance`."""
+        return name in self._probed_in_advance
 
     def scope(self, port: DestKey) -> Scope:
         """Return the scope of the budget that *port* draws on."""
@@ -151,43 +166,64 @@ class TargetIndex:
         host = _Host(
             scopes_of(check for check in checks if check.script or connects_to(check, address))
         )
-        for member in self._by_address.get(address, ()):
-            host.add(member, member.target.server.port)
         for virtual, server in servers:
-            if virtual.name not in self._by_name and (plain := _plain_member(virtual, server)):
-                host.add(plain, server.port)
+            for member in self._members(virtual, server):
+                if self.moves_clients(member):
+                    end, vip = member.target.server, member.service
+                    host.add(member, end.port)
+                    route = vip.address if vip else NO_ADDRESS, end
+                    host.by_route.setdefault(route, []).append(member)
+                else:
+                    host.add(member, server.port)
         if len(self._hosts) >= MAX_HOSTS:
             self._hosts.clear()
         self._hosts[address] = host
         return host
 
+    def _members(self, virtual: VirtualServerSpec, server: RealServerSpec) -> Iterable[PoolMember]:
+        if virtual.name in self._moving:
+            return dict.fromkeys(_moving_members(virtual, server))
+        return filter(None, [_plain_member(virtual, server)])
+
     def _add(self, virtual: VirtualServerSpec) -> None:
-        tracked = needs_conntrack(virtual)
-        has_ports = len({key.port for key in virtual.keys}) > 1
+        tracked, ways = needs_conntrack(virtual), {}
+        keys = {key.port: key for key in virtual.keys}.values()
         for server in virtual.real_servers:
-            method, members = _method(server, tracked=tracked), set()
-            for key in virtual.keys:
-                path = Path(method, len(key.address), len(server.address))
+            ways[server.forward, server.tunnel, len(server.address)] = server
+            ends = [_end(server, key) for key in keys]
+            if server.forward in TRANSLATING and not tracked:
+                self._nat_servers.update(ends)
+            checked = [check.port for check in server.checks if connects_to(check, server.address)]
+            if virtual.redispatch or any(end.port not in checked for end in ends):
+                self._probed_in_advance.add(virtual.name)
+                for member in _moving_members(virtual, server):
+                    self.in_advance[member.target] = None
+        for server in ways.values():
+            method, tunnel = _method(server, tracked=tracked), server.tunnel
+            for size in {len(key.address) for key in virtual.keys}:
+                path = Path(method, size, len(server.address))
                 self._paths.add(path)
                 if method is Method.TRACKED and virtual.syn_proxy:
                     self._paths.add(path._replace(method=Method.COOKIE))
                 if method is Method.TUN:
-                    tunnel = server.tunnel
                     self._tunnels.update(tunnels_of(path, tunnel.kind, tunnel.port, tunnel.flags))
-                # DR and TUN cannot change the port.
-                end = server.key_in(key) if path.translates else DestKey(server.address, key.port)
-                service = None if method is Method.NAT else DestKey(key.address, key.port)
-                target = _target(server, end, key.address)
-                one_server_port = path.translates and server.port
-                port = key.port if has_ports and not one_server_port else 0
-                member = PoolMember(virtual.name, server_key(server), service, target, port)
-                if member not in members:
-                    members.add(member)
-                    vip = service.address if service else NO_ADDRESS
-                    self._by_route.setdefault((vip, end), []).append(member)
-                    self.by_target.setdefault(target, []).append(member)
-                    self._by_name.setdefault(virtual.name, []).append(member)
-                    self._by_address.setdefault(server.address, []).append(member)
+
+
+def _end(server: RealServerSpec, key: ServiceKey) -> DestKey:
+    """Return where the clients of *key* reach *server*; DR and TUN cannot change the port."""
+    port = server.port if server.forward in TRANSLATING else 0
+    return DestKey(server.address, port or key.port)
+
+
+def _moving_members(virtual: VirtualServerSpec, server: RealServerSpec) -> Iterator[PoolMember]:
+    """Yield the member of *server* with ``redispatch`` for each service; some may be equal."""
+    translates = server.forward in TRANSLATING
+    shows_service = not translates or needs_conntrack(virtual)
+    by_port = len({key.port for key in virtual.keys}) > 1 and not (translates and server.port)
+    for key in virtual.keys:
+        service = DestKey(key.address, key.port) if shows_service else None
+        target = _target(server, _end(server, key), key.address)
+        yield PoolMember(virtual.name, server_key(server), service, target, key.port * by_port)
 
 
 def _method(server: RealServerSpec, *, tracked: bool) -> Method:
@@ -239,10 +275,10 @@ def _services(virtuals: Iterable[VirtualServerSpec]) -> frozenset[DestKey]:
     return frozenset(DestKey(key.address, key.port) for item in virtuals for key in item.keys)
 
 
-def _reporting(spec: DirectorSpec) -> Iterator[Address]:
+def _reporting(spec: DirectorSpec, moving: Container[str]) -> Iterator[Address]:
     """Yield the servers whose refusals pass this machine, and may start a probe."""
     for virtual in spec.virtual_servers:
         if _has_tcp(virtual):
             for server in virtual.real_servers:
-                if server.forward in TRANSLATING and (server.checks or virtual.redispatch):
+                if server.forward in TRANSLATING and (server.checks or virtual.name in moving):
                     yield server.address

@@ -27,7 +27,7 @@ RESERVED: Final = "net/ipv4/vs/reserve_core"
 SHOWN: Final = 5
 """Most virtual servers that one event names."""
 
-type _Given = Callable[[VirtualServerSpec], bool]
+type _Given = Callable[[VirtualServerSpec], bool | None]
 
 
 def _cookies(given: Callable[[SynProxySpec], bool]) -> _Given:

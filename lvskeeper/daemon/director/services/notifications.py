@@ -21,6 +21,7 @@ from lvskeeper.core.health.pool_effects import (
     ServerDown,
     ServerHeld,
     ServerUp,
+    WaitEnded,
     WeightChanged,
 )
 from lvskeeper.core.health.spec import QuorumSpec
@@ -156,6 +157,8 @@ class DirectorNotifier:
         match effect:
             case ProbeFailed() | ProbeBroken() | ServerHeld() | CheckUnknown() | WeightChanged():
                 self._emit(_check_event(name, effect))
+            case WaitEnded():
+                pass  # it was up before
             case ServerUp():
                 self._server_up(virtual, effect)
             case ServerDown():

@@ -21,6 +21,7 @@ from lvskeeper.core.health.slow_start import STEPS, Load, WlcStart, reduce_weigh
 from lvskeeper.core.ipvs.overrides import Book, Orders
 from lvskeeper.core.ipvs.types import DestKey, Entry, ServiceKey
 from lvskeeper.core.redispatch.weights import (
+    UNTESTED,
     ProbeFailure,
     Scheduling,
     is_nearly_full,
@@ -98,9 +99,10 @@ class VirtualServerState(Struct, frozen=True):
     def serving(self, now: float, port: int = 0) -> Serving[DestKey]:
         """Return which servers serve, with the weights for the kernel at *port*, or at all."""
         serving = self._with_slow_start(now)
-        if not (unresponsive := self.redispatch.unresponsive):
+        doubts = {**dict.fromkeys(self.pool.waiting, UNTESTED), **self.redispatch.unresponsive}
+        if not doubts:
             return serving
-        return without_suspects(serving, unresponsive, self._scheduling(), port)
+        return without_suspects(serving, doubts, self._scheduling(), port)
 
     def suspects(self, now: float) -> dict[int, frozenset[DestKey]]:
         """Return the suspects at all ports under 0, and those at each port that differs."""
