@@ -197,8 +197,8 @@ class ProblemKind(StrEnum):
     )
     VIP_PORT_GONE = _kind(
         Cost.OUTAGE,
-        "A port that listened at the VIP has closed, and all trackers pass.",
-        "If it has clients, they are refused, and the addresses stay here.",
+        "A port that served at the VIP has closed, and all trackers pass.",
+        "Its clients are refused, and the addresses stay here.",
         "Let that program run and listen on all addresses; a `vrrp_check` moves the VIP when it "
         "stops. If the port is meant to be closed, run `lvskeeper reload`.",
     )

@@ -13,7 +13,7 @@ from lvskeeper.observe.status.explain_vrrp import CURES
 from lvskeeper.observe.views.router import PeerView
 
 MISSING = "interface missing (vrrp.5)"
-NO_IPVLAN = Problem.headed(ProblemKind.KERNEL_REFUSES, "make ipvlan vrrp.5 on eth0", "Load ipvlan.")
+NO_IPVLAN = Problem.headed(ProblemKind.KERNEL_REFUSES, "make ipvlan vrrp.5: Operation not supported")
 
 
 def test_each_fault_has_a_cure():
