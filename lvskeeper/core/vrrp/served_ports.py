@@ -17,10 +17,10 @@ MACHINE_PORTS: Final = frozenset({
 """They serve the machine itself: SSH, DHCP, NTP, BFD, monitoring agents, lvskeeper and the like."""
 FIRST_DYNAMIC_PORT: Final = 32768
 FIRST_USER_PORT: Final = 1024
-START_DELAY: Final = 60.0
-"""Seconds in which programs start or stop after a transition or a reload."""
-TRIAL_DELAY: Final = 600.0
-"""Seconds after which a later program on all addresses is no longer an operator's trial."""
+MIN_LIFETIME: Final = 60.0
+"""Seconds for which a port that opens later must listen; FTP opens one for each transfer."""
+MAX_SERVED: Final = 256
+"""The limit of listening sockets that count."""
 
 
 @final
@@ -94,47 +94,42 @@ def vip_to_probe(
 
 
 @final
+class VipSockets(NamedTuple):
+    """One reading of the sockets that concern the VIPs."""
+
+    listeners: AbstractSet[Listener]
+    clients: AbstractSet[tuple[Port, Address]]
+    """The local ends of connections at a VIP."""
+
+
+@final
 class ServedPorts:
-    """The ports that have listened at the VIPs of a master, to notice when one has gone."""
+    """The ports that serve at the VIPs of a master, to notice when one has gone."""
 
     def __init__(self) -> None:
-        self._counts_from: dict[Listener, float] = {}
-        """From when the end of each socket is a failure; one that has gone stays here."""
-        self._first_delay: float | None = None
-        """After a restart: the seconds until the sockets of the next call count."""
-
-    def restart(self, *, is_takeover: bool) -> None:
-        """Forget all ports. A take-over finds the programs that were meant to serve."""
-        self._counts_from = {}
-        self._first_delay = 0.0 if is_takeover else START_DELAY
+        self.served: dict[Listener, Address] = {}
+        """The sockets that had a client or that a check names, each with a VIP where it served."""
+        self._counts_from: dict[Listener, float] | None = None
+        """From when the end of each socket is a failure; ``None`` before the first reading."""
 
     def gone(
-        self, listeners: AbstractSet[Listener], vips: Collection[Address], now: float
+        self, sockets: VipSockets, vips: Collection[Address], checked: Collection[Port], now: float
     ) -> dict[Port, Address]:
-        """Note the present *listeners*; return each port that has gone, with a VIP that had it."""
-        first_delay, self._first_delay = self._first_delay, None
-        for found in listeners - self._counts_from.keys():
-            if _is_lasting(found.port):
-                delay = _delay_of(found) if first_delay is None else first_delay
-                self._counts_from[found] = now + delay
-        gone = {}
-        for old in sorted(self._counts_from.keys() - listeners):
-            covered = (vip for vip in vips if old.covers(vip))
-            vip = next((vip for vip in covered if not listens_at(old.port, vip, listeners)), None)
-            if vip is None or now < self._counts_from[old]:
-                del self._counts_from[old]
-            else:
-                gone[old.port] = vip
-        return gone
-
-
-def _is_lasting(port: Port) -> bool:
-    # Telephony and the like open high UDP ports for as long as one call lasts.
-    return port.may_serve_clients and (port.is_well_known or not port.is_udp)
-
-
-def _delay_of(later: Listener) -> float:
-    """Return the seconds until a socket counts that a program has opened on a master."""
-    if not any(later.address):
-        return TRIAL_DELAY
-    return 0.0 if later.port.is_well_known else START_DELAY  # as of FTP, a high port may be brief
+        """Note a reading; return each port that has gone, with a VIP where it served."""
+        present, known = sockets.listeners, self._counts_from or {}
+        counts_from = now if self._counts_from is None else now + MIN_LIFETIME
+        self.served = {
+            old: vip
+            for old, vip in self.served.items()
+            if vip in vips
+            and (old in present or (now >= known[old] and not listens_at(old.port, vip, present)))
+        }
+        self._counts_from = {it: known.get(it, counts_from) for it in (*present, *self.served)}
+        used = {port: [*vips] for port in checked}
+        for port, vip in sorted(sockets.clients):
+            used.setdefault(port, []).insert(0, vip)
+        for new in present - self.served.keys():
+            at = next(filter(new.covers, used.get(new.port, ())), None)
+            if at is not None and len(self.served) < MAX_SERVED:
+                self.served[new] = at
+        return {old.port: vip for old, vip in sorted(self.served.items()) if old not in present}

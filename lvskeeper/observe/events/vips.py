@@ -203,7 +203,7 @@ class VipNotServed(Event, frozen=True):
 
 @final
 class VipPortGone(Event, frozen=True):
-    """A port that listened at the master's VIP has closed, and all trackers pass."""
+    """A port that served at the master's VIP has closed, and all trackers pass."""
 
     NAME: ClassVar = "vip_port_gone"
     LEVEL: ClassVar = Level.ERROR

@@ -3,11 +3,12 @@
 import pytest
 
 from lvskeeper.core.vrrp.served_ports import (
-    START_DELAY,
-    TRIAL_DELAY,
+    MAX_SERVED,
+    MIN_LIFETIME,
     Listener,
     Port,
     ServedPorts,
+    VipSockets,
     vip_to_probe,
 )
 from lvskeeper.units import parse_address
@@ -53,43 +54,45 @@ def test_a_socket_for_ipv4_does_not_serve_an_ipv6_vip():
     assert vip_to_probe(port("80"), [VIP6], [VIP6], sockets("0.0.0.0:80")) == VIP6
 
 
-def taken_over(text):
+def gone(ports, listening, now, clients="", *, checked=(), vips=(VIP,)):
+    reading = VipSockets(sockets(listening), sockets(clients))
+    return ports.gone(reading, vips, [*map(port, checked)], now)
+
+
+def test_a_port_with_a_client_has_gone_until_it_returns():
     ports = ServedPorts()
-    ports.restart(is_takeover=True)
-    assert not ports.gone(sockets(text), [VIP], 0)
-    return ports
-
-
-def test_a_port_has_gone_until_it_returns_or_a_reload_accepts_that():
-    ports = taken_over("0.0.0.0:80 0.0.0.0:53/udp 192.0.2.10:443")
-    left = sockets("127.0.0.1:80 0.0.0.0:443")
+    assert not gone(ports, "0.0.0.0:80 192.0.2.10:443", 0, "192.0.2.10:80 192.0.2.10:443")
     for now in (1, 1000):
-        assert ports.gone(left, [VIP], now) == {port("80"): VIP, port("53/udp"): VIP}
-    assert ports.gone(left | sockets("192.0.2.10:80"), [VIP], 1001) == {port("53/udp"): VIP}
-    ports.restart(is_takeover=False)
-    assert not ports.gone(left, [VIP], 1002)
+        assert gone(ports, "127.0.0.1:80 0.0.0.0:443", now) == {port("80"): VIP}
+    assert not gone(ports, "0.0.0.0:80", 1001)
+    assert gone(ports, "", 1002) == {port("80"): VIP}
 
 
-def test_ports_of_the_machine_of_calls_and_of_other_addresses_may_close():
-    ports = taken_over("0.0.0.0:22 0.0.0.0:40000 192.0.2.10:10002/udp 192.0.2.1:80 192.0.2.11:25")
-    assert not ports.gone(set(), [VIP], 1000)
+def test_a_port_without_a_client_may_close_unless_a_check_names_it():
+    ports = ServedPorts()
+    listening = "0.0.0.0:8080 192.0.2.10:25 0.0.0.0:53/udp 0.0.0.0:53 127.0.0.1:8404"
+    gone(ports, listening, 0, checked=["53/udp", "8404"])
+    assert gone(ports, "", 1000) == {port("53/udp"): VIP}
 
 
-@pytest.mark.parametrize(
-    ("later", "needs", "after_reload"),
-    [("0.0.0.0:8000", TRIAL_DELAY, False), ("192.0.2.10:8080", START_DELAY, False),
-     ("0.0.0.0:80", START_DELAY, True)],
-)  # fmt: skip
-def test_a_later_port_counts_once_it_has_lasted(later, needs, after_reload):
-    for lasted, counts in ((needs - 1, False), (needs + 1, True)):
-        ports = taken_over("")
-        if after_reload:
-            ports.restart(is_takeover=False)
-        ports.gone(sockets(later), [VIP], 10)
-        assert bool(ports.gone(set(), [VIP], 10 + lasted)) is counts
+def test_a_port_is_missed_at_the_vip_of_its_client_while_the_master_has_that():
+    ports = ServedPorts()
+    gone(ports, "0.0.0.0:80", 0, "192.0.2.11:80", vips=[VIP, OTHER])
+    assert gone(ports, "", 1, vips=[VIP, OTHER]) == {port("80"): OTHER}
+    assert not gone(ports, "", 2, vips=[VIP])
+    assert not gone(ports, "", 3, vips=[VIP, OTHER])
 
 
-def test_a_well_known_port_that_a_program_binds_to_the_vip_counts_at_once():
-    ports = taken_over("")
-    ports.gone(sockets("192.0.2.10:80"), [VIP], 10)
-    assert ports.gone(set(), [VIP], 11) == {port("80"): VIP}
+@pytest.mark.parametrize(("lasted", "counts"), [(MIN_LIFETIME - 1, False), (MIN_LIFETIME, True)])
+def test_a_later_port_counts_once_it_has_lasted(lasted, counts):
+    ports = ServedPorts()
+    gone(ports, "", 0)
+    gone(ports, "192.0.2.10:30000", 10, "192.0.2.10:30000")
+    assert bool(gone(ports, "", 10 + lasted)) is counts
+    assert bool(gone(ports, "", 1000)) is counts
+
+
+def test_the_number_of_ports_that_count_is_limited():
+    ports, many = ServedPorts(), " ".join(f"192.0.2.10:{2000 + it}" for it in range(1000))
+    gone(ports, many, 0, many)
+    assert len(gone(ports, "", 1)) == MAX_SERVED
