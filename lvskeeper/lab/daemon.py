@@ -79,7 +79,7 @@ class Daemon:
 
     @property
     def noise(self) -> str:
-        """Output that is not an event: the report of an invalid file, a traceback."""
+        """Output that is not an event, such as a traceback."""
         with self._changed:
             return "".join(self._noise)
 

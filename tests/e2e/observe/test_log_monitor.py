@@ -5,7 +5,6 @@ import random
 import re
 import shutil
 import socket
-import sys
 import time
 from pathlib import Path
 

@@ -78,7 +78,7 @@ def a_misspelt_interface_is_refused(folder: Path) -> None:
         assert it.daemon.events("vrrp_state_changed", "vips_released", since=since) == []
         assert _reload(it, instance(priority=120))[0] == ExitStatus.OK
         assert _metric(it) == '{result="applied"} 1.0'
-        assert "eht1" in it.daemon.take_noise()
+        assert "eht1" in str(it.daemon.events("configuration_error"))
 
 
 def a_lost_address_is_named(folder: Path) -> None:
@@ -149,7 +149,7 @@ def a_start_serves_the_rest_and_recovers(folder: Path) -> None:
         it.wait("MASTER", name="late")
         wait_until(lambda: OTHER in it.addresses(LATE), "the address does not come")
         assert _reload(it, instance() + late)[0] == ExitStatus.OK
-        assert LATE in it.daemon.take_noise()
+        assert LATE in str(it.daemon.events("configuration_error"))
 
 
 STORIES: Final[tuple[Story, ...]] = (

@@ -42,7 +42,7 @@ def broken_file(folder: Path) -> None:
             assert set(it.priorities(since=now)) == {100}
             assert VIP in it.addresses()
             assert not it.daemon.events("vrrp_state_changed", "vips_held", since=since)
-        assert f"{it.daemon.file}:" in it.daemon.take_noise()
+        assert f"{it.daemon.file}:" in str(it.daemon.events("configuration_error"))
 
 
 def values_change_in_place(folder: Path) -> None:
