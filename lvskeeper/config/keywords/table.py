@@ -170,7 +170,7 @@ _GLOBAL: Final = (
         readers.timeouts,
         min_words=3,
         max_words=7,
-        default="the kernel's: 900, 120 and 300",
+        default="the kernel's: 900, 120 and 300; 7440 for TCP if all services have NAT or FNAT",
     ),
     Keyword(
         "include_check",
@@ -448,13 +448,21 @@ _VIRTUAL: Final = (
     Keyword(
         "on_server_down",
         "keep|reset [SECONDS]",
-        "What happens to the connections of a failed "
-        "real server. `reset` ends them after SECONDS (default: 0), so that its clients reach "
-        "another server; `keep` leaves them until their timeout. Needs Linux 5.12.",
+        "What happens to the connections of a failed real server. `reset` ends them after SECONDS "
+        "(0 without a number), so that its clients reach another server; `keep` leaves them until "
+        "their timeout, as keepalived does. Resets need Linux 5.12.",
         readers.on_server_down,
         min_words=2,
         max_words=3,
-        default="keep",
+        default="reset, after 30 s with TCP",
+    ),
+    Keyword(
+        "drain_timeout",
+        "SECONDS",
+        "How long a healthy server keeps its open connections after a reload has removed it, or "
+        "after it has given way to others. It has weight 0 meanwhile. With 0, it leaves at once.",
+        readers.seconds(zero=True),
+        default="3600",
     ),
     define.bare(
         "ha_suspend",

@@ -55,7 +55,7 @@ def lint(built: Built, host: Host | None = None) -> list[Diagnostic]:
         if at not in origin.invalid:
             sites.append(site_of(server, at, real, groups))
     expires = config.expires_templates or _is_on("expire_quiescent_template", config, host)
-    moves = _is_on("expire_nodest_conn", config, host)
+    moves = config.global_defs.lvs_manage_sysctls or _is_on("expire_nodest_conn", config, host)
     last, context = built.last_load, (pools, groups, expires, moves)
     known = last.approved if last.context == context else {}
     last.approved, last.context = {}, context

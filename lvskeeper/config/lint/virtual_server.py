@@ -140,17 +140,15 @@ def _is_agent(check: AnyCheck) -> bool:
 
 
 def sticks_by_udp(site: Site) -> Iterator[Diagnostic]:
-    """Find UDP services whose clients stay with a failed server."""
+    """Find UDP services whose clients stay with a failed server, if sysctls are not managed."""
     server = site.server
     if server.protocol != "UDP" or server.ops:
         return
-    if any(
-        settings.checks and server.reset_after(settings) is None for settings in server.settings
-    ):
+    if any(settings.checks and not server.keeps_clients(settings) for settings in server.settings):
         message = "UDP clients that never pause stay with a failed server"
         hint = (
-            "Add `on_server_down reset`. Before Linux 5.12, add `expire_nodest_conn 1` to "
-            "ipvs_sysctls; it also ends the TCP connections of a server that fails for a moment."
+            "Let lvskeeper manage sysctls, or set net.ipv4.vs.expire_nodest_conn to 1; that also "
+            "ends the TCP connections of a server that fails for a moment."
         )
         yield warning(Code.UDP_STICKS, site.span("protocol"), message, hint)
 

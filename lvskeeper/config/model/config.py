@@ -13,6 +13,7 @@ from lvskeeper.config.model.base import Command, Model, ScriptDefaults, ScriptUs
 from lvskeeper.config.model.checks import Ssl
 from lvskeeper.config.model.rules import Broken, Refusal
 from lvskeeper.core.access.spec import Networks
+from lvskeeper.core.ipvs.departures import DRAIN_TIMEOUT
 from lvskeeper.keepalived_rules import UMASK, KeepalivedRules
 from lvskeeper.units import NO_ADDRESS, Address, format_endpoint
 
@@ -246,8 +247,9 @@ class VirtualServer(Protection, frozen=True, dict=True):
     check_vip: bool = False
     slow_start: float = 0.0
     redispatch: bool = False
-    on_server_down: float | Literal["keep"] = "keep"
+    on_server_down: float | Literal["keep"] | None = None
     """Seconds until the clients of a failed server are reset."""
+    drain_timeout: float = DRAIN_TIMEOUT
     ha_suspend: bool = False
     smtp_alert: bool | None = None
     vip_bind_dev: str | None = None
@@ -287,9 +289,16 @@ class VirtualServer(Protection, frozen=True, dict=True):
         return ""
 
     def reset_after(self, settings: ServerSettings) -> float | None:
-        """Return when the clients of a failed server with *settings* are reset, if ever."""
-        given = self.on_server_down if settings.on_server_down is None else settings.on_server_down
+        """Return when the clients of a failed server with *settings* are reset, if written."""
+        given = self._on_server_down(settings)
         return None if given == "keep" else given
+
+    def keeps_clients(self, settings: ServerSettings) -> bool:
+        """Return whether the clients of a failed server with *settings* must not be reset."""
+        return self._on_server_down(settings) == "keep"
+
+    def _on_server_down(self, settings: ServerSettings) -> float | Literal["keep"] | None:
+        return self.on_server_down if settings.on_server_down is None else settings.on_server_down
 
     @property
     def protocol(self) -> Literal["TCP", "UDP", "SCTP"]:

@@ -1,7 +1,7 @@
-"""``on_server_down reset``: ends the TCP connections of clients whose real server has failed.
+"""Ends the TCP connections of clients whose real server has failed or left.
 
-With NAT and FULLNAT, nftables answers the next packet of such a client with RST: conntrack knows
-the server. With DR and TUN the kernel sends the RST, once IPVS has forgotten the connection. An
+If conntrack knows the server of each connection, nftables answers the next packet of such a client
+with RST. Otherwise the kernel sends the RST, once IPVS has forgotten the connection. An
 idle client sends nothing. So it is sent two ACKs with impossible sequence numbers from the virtual
 server's address, and answers one of them (RFC 9293, 3.10.7.4).
 """
@@ -11,7 +11,7 @@ from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple
 
 from lvskeeper.core.ipvs.segments import ACK, bare_segment
-from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Family, Forward, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey, Family, Protocol, ServiceKey
 from lvskeeper.kernel_names import numbered
 from lvskeeper.units import format_address
 
@@ -28,17 +28,13 @@ class FailedServer(NamedTuple):
 
     service: ServiceKey
     server: DestKey
-    forward: Forward
+    is_tracked: bool
+    """Whether connection tracking knows the server of each connection."""
 
     @property
     def virtual(self) -> DestKey:
         """Address and port of the service."""
         return DestKey(self.service.address, self.service.port)
-
-    @property
-    def translated(self) -> bool:
-        """Whether connection tracking knows the server of each connection."""
-        return self.forward in TRANSLATING
 
 
 def _elements(failed: Iterable[FailedServer], digit: str) -> str:
@@ -46,7 +42,7 @@ def _elements(failed: Iterable[FailedServer], digit: str) -> str:
         f"{format_address(server.service.address)} . {server.service.port} . "
         f"{format_address(server.server.address)} . {server.server.port}"
         for server in sorted(failed)
-        if server.translated and server.service.protocol is Protocol.TCP and server.service.port
+        if server.is_tracked and server.service.protocol is Protocol.TCP and server.service.port
         if (server.service.family is Family.INET) is (digit == "4")
     )
 

@@ -66,6 +66,7 @@ from lvskeeper.daemon.specs.director import (
     XdpMode,
 )
 from lvskeeper.daemon.specs.director_message import Addresses, DirectorMessage
+from lvskeeper.daemon.specs.empty_pool import EmptyPool
 from lvskeeper.units import NO_ADDRESS, Address
 
 PERSISTENCE_TIMEOUT: Final = 360
@@ -167,9 +168,25 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         tracked=_tracked(config, names),
         address_lists=config.address_lists,
         unread_lists=config.unread_lists,
+        empty=tuple(pool.name for pool in empty_pools(config)),
         peers=peers_of(config),
     )
     return DirectorMessage(spec, tuple(addresses for *_, addresses in last.specs.values()))
+
+
+def empty_pools(config: Config) -> Iterator[EmptyPool]:
+    """Yield the virtual servers that have no server."""
+    groups = {group.name: group for group in config.virtual_server_groups}
+    for server in config.virtual_servers:
+        if (
+            server.real_servers
+            or server.sorry_server
+            or (server.group and server.group not in groups)
+        ):
+            continue
+        members = server.members_in(groups)
+        if keys := tuple(dict.fromkeys(_keys(server, members))):
+            yield EmptyPool(label_of(server, members) if server.group else str(keys[0]), keys)
 
 
 def _tracked(config: Config, names: Sequence[str]) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -354,6 +371,8 @@ def _virtual_server(
         slow_start=server.slow_start if server.lb_algo in WEIGHING else 0.0,
         access=compile_access(server),
         fast_path=server.fast_path,
+        keeps_clients=server.on_server_down == "keep",
+        drain_timeout=server.drain_timeout,
     )
 
 
@@ -452,6 +471,7 @@ def _real_server(
         proxy_protocol=server.sends_header(given),
         backup=real.backup,
         reset_after=server.reset_after(given),
+        keeps_clients=server.keeps_clients(given),
     )
 
 

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from lvskeeper.daemon.compile.director import empty_pools
 from lvskeeper.daemon.ipc.channel import DUMP_MODE, HEAD, Loaded, LoadFile, encode
 from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
 from lvskeeper.daemon.specs.common import Namespaces
@@ -188,6 +189,7 @@ def _with_specs(
         scripts=lifetime_scripts(config),
         namespaces=Namespaces(namespace, config.net_namespace_ipvs),
         virtual_servers=len(config.served),
+        empty_pools=() if only is RoleName.ROUTER else tuple(empty_pools(config)),
         dumps=dump_files(config, namespace),
         dump_mode=0o666 & ~defs.umask if config.as_keepalived else DUMP_MODE,
     )

@@ -7,7 +7,7 @@ decides in which order they change. Each other feature is a :class:`Component` i
 import asyncio
 import contextlib
 import time
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from functools import partial
 from pathlib import Path
@@ -27,6 +27,8 @@ from lvskeeper.daemon.director.addresses.local_addresses import LocalAddresses
 from lvskeeper.daemon.director.addresses.vip_placement import VipPlacement
 from lvskeeper.daemon.director.base.component import Component
 from lvskeeper.daemon.director.base.conntrack_size import expected_entries, wanted_entries
+from lvskeeper.daemon.director.base.emptied_pools import with_emptied
+from lvskeeper.daemon.director.base.idle_timeout import with_idle_timeout
 from lvskeeper.daemon.director.base.shared_machine import own_entries, own_servers
 from lvskeeper.daemon.director.base.state_file import OwnedState, StateFile, needs_ipvs
 from lvskeeper.daemon.director.base.steps import Steps
@@ -56,6 +58,7 @@ from lvskeeper.daemon.director.services.config_warnings import (
     online_cpus,
 )
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable, Outcome
+from lvskeeper.daemon.director.services.leaving_servers import LeavingServers
 from lvskeeper.daemon.director.services.notifications import DirectorNotifier
 from lvskeeper.daemon.director.services.overrides import Overrides
 from lvskeeper.daemon.director.services.reply_watch import ReplyWatch
@@ -168,7 +171,10 @@ class Reconciler:
         self.handover = Handover(self, self.vips, self.virtual_servers)
         self._fast_path = FastPath(self)
         self._cookies = ServiceCookies(self, self.nft_ruleset)
-        self._client_resets = ClientResets(self, self.virtual_servers, self.open_table)
+        self.leaving = LeavingServers(self, self.virtual_servers, self.flush)
+        self._client_resets = ClientResets(
+            self, self.virtual_servers, self.open_table, self.leaving.to_reset
+        )
         handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
         lips = RefusedLips(self, self.virtual_servers, handshakes.on_refused_lips)
         handshakes.on_failed_client = lips.on_failed_client
@@ -176,9 +182,10 @@ class Reconciler:
             self.access,
             ToaPrograms(self),
             VipChecks(self, handshakes.use_marks),
-            ProxyHeaders(self, self._blocked),
+            ProxyHeaders(self, self._blocked, self.leaving.draining_servers),
             self._fast_path,
             self._cookies,
+            self.leaving,
             self._client_resets,
             handshakes,
             lips,
@@ -237,6 +244,16 @@ class Reconciler:
     def is_steady(self) -> bool:
         """Return whether :attr:`spec` is in the kernel, and nothing changes it now."""
         return self._adopted and not self.changing.locked()
+
+    async def completed(self, spec: DirectorSpec) -> DirectorSpec:
+        """Return *spec* with what depends on the running services. Raises ``OperatorError``."""
+        spec = with_emptied(spec, self.spec.virtual_servers)
+        if not self._needs_table(spec):
+            return spec
+        table = await self.open_table()
+        own = {key for virtual in spec.virtual_servers for key in virtual.keys}
+        others = await table.foreign() - own - set(self.ownership.state.services)
+        return with_idle_timeout(spec, table.client.timeouts().tcp, is_shared=bool(others))
 
     @contextlib.asynccontextmanager
     async def prepared(self, spec: DirectorSpec, *, reload: bool) -> AsyncIterator[None]:
@@ -357,6 +374,7 @@ class Reconciler:
         keys = frozenset(own).union(*(virtual.keys for virtual in spec.virtual_servers))
         await time_slice.yield_if_used()
         await self.virtual_servers.want(self.virtual_servers if new_traits else changed, table)
+        await self._spare_clients(changed)
         # What an earlier IPVS process left is owned, too.
         table.forget((table.owned | set(self.ownership.state.services)) - keys)
         await time_slice.yield_if_used()
@@ -503,10 +521,8 @@ class Reconciler:
     async def _flush(
         self, changed: list[VirtualServerState], since: float, table: IpvsTable
     ) -> None:
-        await self.retrying.guarded(
-            "resets of clients", partial(self._client_resets.spare, changed)
-        )
         await self.virtual_servers.want(changed, table)
+        await self._spare_clients(changed)
         keys = {key for virtual in changed for key in virtual.spec.keys}
         self.vips.hold(changed, table.unserved(keys))
         await self.retrying.guarded("virtual addresses", self.vips.withdraw)
@@ -526,6 +542,11 @@ class Reconciler:
             names = ", ".join(virtual.spec.name for virtual in changed)
             self.emit(HealthApplied(names, outcome.operations, outcome.refused, took))
         await self.ownership.note_health(changed)
+
+    async def _spare_clients(self, changed: Iterable[VirtualServerState]) -> None:
+        await self.retrying.guarded(
+            "resets of clients", partial(self._client_resets.spare, changed)
+        )
 
     async def _withdraw_cookies(self, keys: AbstractSet[ServiceKey]) -> None:
         await self.retrying.guarded("SYN cookies", partial(self._cookies.withdraw, keys))
@@ -597,6 +618,7 @@ class Reconciler:
         table.forget(table.owned | set(self.ownership.state.services))
         await table.sync()
         await self.ownership.note(table)
+        await self._set_timeouts(await self.completed(self.spec))
 
     async def _remove_leftovers(self) -> None:
         # The router removes its own table.

@@ -211,6 +211,8 @@ class DirectorRole:
                 view = await served_services(
                     reconciler.virtual_servers, reconciler.table, reconciler.problems()
                 )
+                given = await reconciler.overrides.view(None, reconciler.virtual_servers, now)
+                view = replace(view, leaving=reconciler.leaving.views(), orders=given.orders)
             case GetReadiness():
                 view = await self._readiness(now)
             case GetHandover():
@@ -352,6 +354,7 @@ class DirectorRole:
         self._keep = spec.keep_on_stop
         intact = True
         try:
+            spec = await self._reconciler.completed(spec)
             async with self._reconciler.prepared(spec, reload=message.reload):
                 intact = False
                 outcome = await self._reconciler.apply(spec)

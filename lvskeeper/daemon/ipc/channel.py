@@ -12,6 +12,7 @@ from lvskeeper.core.health.evidence import Evidence
 from lvskeeper.core.sync.role import SyncRole
 from lvskeeper.daemon.ipc.requests import AccessRules, Request, Response
 from lvskeeper.daemon.specs.common import LifetimeScripts, Namespaces
+from lvskeeper.daemon.specs.empty_pool import EmptyPool
 from lvskeeper.daemon.specs.own_packets import OwnPackets
 from lvskeeper.errors import ExitStatus
 from lvskeeper.observe.events.event_ring import ForwardedEvent
@@ -231,6 +232,7 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     scripts: LifetimeScripts = LifetimeScripts()
     namespaces: Namespaces = Namespaces()
     virtual_servers: int = 0
+    empty_pools: tuple[EmptyPool, ...] = ()
     fingerprint: str = ""
     """Equal for equal files; empty without a cluster, whose nodes compare it."""
     dumps: dict[str, str] = {}

@@ -13,7 +13,8 @@ from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.diff import diff
-from lvskeeper.core.ipvs.types import DestKey, Entry, ServiceKey
+from lvskeeper.core.ipvs.operation import DelDest
+from lvskeeper.core.ipvs.types import DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.conntrack_size import expected_entries
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
@@ -25,6 +26,7 @@ from lvskeeper.daemon.director.base.desired_ipvs import (
     server_key,
 )
 from lvskeeper.daemon.director.base.desired_ruleset import differences_from, ruleset_of, summary
+from lvskeeper.daemon.director.base.emptied_pools import with_emptied
 from lvskeeper.daemon.planning.change import (
     Change,
     Effect,
@@ -40,7 +42,7 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.units import Address, format_address
+from lvskeeper.units import Address, format_address, format_duration
 
 _SETTINGS: Final[dict[str, Meaning]] = {
     "router_id": ("router_id", Effect.NOTHING),
@@ -60,7 +62,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
 _SHOWN_ELSEWHERE: Final = frozenset(
     {
         "virtual_servers", "pools", "sysctls", "sync", "state_sync", "moving", "address_lists",
-        "unread_lists",
+        "unread_lists", "empty",
     }
 )  # fmt: skip
 _VIRTUAL: Final[dict[str, Meaning]] = {
@@ -84,6 +86,8 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
     "slow_start": ("slow_start", Effect.NOTHING),
     "access": ("access rules", Effect.IN_PLACE),
     "fast_path": ("fast_path", Effect.IN_PLACE),
+    "keeps_clients": ("on_server_down keep", Effect.NOTHING),
+    "drain_timeout": ("drain_timeout", Effect.NOTHING),
 }
 _IN_TABLE: Final = frozenset(
     {
@@ -99,6 +103,7 @@ _SERVER: Final[dict[str, Meaning]] = {
     "notify_up": ("notify_up", Effect.NOTHING),
     "notify_down": ("notify_down", Effect.NOTHING),
     "reset_after": ("on_server_down", Effect.NOTHING),
+    "keeps_clients": ("on_server_down keep", Effect.NOTHING),
     "toa": ("toa", Effect.IN_PLACE),
     "proxy_protocol": (
         "proxy_protocol; the server must change at the same time",
@@ -115,6 +120,7 @@ def compare_director(old: DirectorSpec, new: DirectorSpec) -> list[Change]:
     """Return what an IPVS process that runs with *old* would change for *new*."""
     if old == new:
         return []
+    new = with_emptied(new, old.virtual_servers)
     return [
         *_sysctls(old, new),
         *_local_addresses(old, new),
@@ -224,9 +230,31 @@ def _services(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
         if virtual.keys and before and not is_served(virtual, pool.serving()):
             text = f"{virtual.name} has no server for new connections"
             yield Change(text, Effect.INTERRUPTS)
+    virtuals = {key: virtual for virtual in new.virtual_servers for key in virtual.keys}
     for operation in diff(desired, table, owned=table.keys()):
-        yield Change(str(operation), effect_of(operation))
+        if isinstance(operation, DelDest) and operation.service in virtuals:
+            yield _removal(operation, virtuals[operation.service], new)
+        else:
+            yield Change(str(operation), effect_of(operation))
     yield from awaited
+
+
+def _removal(operation: DelDest, virtual: VirtualServerSpec, spec: DirectorSpec) -> Change:
+    """Return what happens to the clients of a healthy server that leaves *virtual*."""
+    sysctls = dict(spec.sysctls)
+    resets = spec.manage_sysctls and "expire_nodest_conn" not in sysctls
+    if sysctls.get("expire_nodest_conn"):
+        return Change(str(operation), effect_of(operation))
+    if operation.service.protocol is Protocol.UDP and resets and not virtual.keeps_clients:
+        return Change(f"{operation}; its clients move to other servers", Effect.CONNECTIONS)
+    may_let_go = spec.manage_sysctls and "expire_quiescent_template" not in sysctls
+    holds_sticky = virtual.persistence and not (
+        may_let_go or sysctls.get("expire_quiescent_template")
+    )
+    if holds_sticky or not virtual.drain_timeout:
+        return Change(str(operation), effect_of(operation))
+    longest = format_duration(virtual.drain_timeout)
+    return Change(f"{operation} once its connections have ended, or in {longest}", Effect.IN_PLACE)
 
 
 def _all_up(virtual: VirtualServerSpec) -> Prior:

@@ -11,6 +11,7 @@ from msgspec import Struct
 
 from lvskeeper.core.access.spec import Access, Networks
 from lvskeeper.core.health.spec import CheckSpec, QuorumSpec
+from lvskeeper.core.ipvs.departures import DRAIN_TIMEOUT
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, Timeouts
 from lvskeeper.core.ipvs.types import (
     NO_FLAGS,
@@ -82,7 +83,9 @@ class RealServerSpec(Struct, frozen=True, omit_defaults=True, gc=False):
     backup: bool = False
     """``backup_real_server``."""
     reset_after: float | None = None
-    """Seconds after its failure at which its clients are reset; ``None``: never."""
+    """Seconds after its failure at which its clients are reset; ``None`` if the file names none."""
+    keeps_clients: bool = False
+    """``on_server_down keep``."""
 
     def key_in(self, service: ServiceKey) -> DestKey:
         """Return its address and port in *service*."""
@@ -191,6 +194,10 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     """Whether its scheduler must choose the same servers on all nodes of a cluster."""
     access: Access | None = None
     fast_path: bool = False
+    keeps_clients: bool = False
+    """``on_server_down keep``, for the servers that it no longer has."""
+    drain_timeout: float = DRAIN_TIMEOUT
+    """Seconds that a healthy server keeps its connections after it has left."""
     redispatch: bool = False
     """Whether it has that keyword, and the keyword can work."""
 
@@ -268,5 +275,7 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     """The lists that the access rules name."""
     unread_lists: tuple[str, ...] = ()
     """The lists whose files were unusable at startup; the IPVS process substitutes saved copies."""
+    empty: tuple[str, ...] = ()
+    """The names of the virtual servers that the file has without any server."""
     peers: tuple[Address, ...] = ()
     """The addresses of the directors, as far as the file has them; they are never refused."""

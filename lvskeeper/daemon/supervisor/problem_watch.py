@@ -18,8 +18,10 @@ from lvskeeper.daemon.ipc.requests import (
     Examine,
     Examined,
     GetSnapshot,
+    RequestError,
     RoleQuestion,
 )
+from lvskeeper.daemon.specs.empty_pool import EmptyPool
 from lvskeeper.daemon.specs.role_name import RoleName
 from lvskeeper.daemon.supervisor.peer_firewall import PeerFirewall
 from lvskeeper.observe.events.catalogue import UpkeepFailed
@@ -33,6 +35,7 @@ from lvskeeper.observe.status.kernel_state import router_with_devices
 from lvskeeper.observe.views.router import BfdView, Holder, RouterView
 from lvskeeper.observe.views.snapshot import DaemonView, Snapshot
 lazy from lvskeeper.daemon.runtime.address_places import devices_of
+lazy from lvskeeper.daemon.supervisor.empty_pools import of_empty_pools
 
 DELAY: Final = 1.0
 """Seconds from an event to the next list: events come in groups, and a fail-over comes first."""
@@ -58,6 +61,7 @@ class ProblemWatch:
         self._drift: Final = ReturningDrift()
         self._firewall: Final = PeerFirewall(self._news.set)
         self._mistakes: tuple[Problem, ...] = ()
+        self._empty_pools: tuple[EmptyPool, ...] = ()
         self._control = ControlFacts()
         self._holders: tuple[Holder, ...] = ()
         """The instances of the router when it last answered."""
@@ -67,7 +71,7 @@ class ProblemWatch:
 
     def follow(self, loaded: Loaded) -> None:
         """Take note of the configuration that is in force now."""
-        self._mistakes = loaded.mistakes
+        self._mistakes, self._empty_pools = loaded.mistakes, loaded.empty_pools
         of_sync = loaded.sync_packets if loaded.namespaces.ipvs is None else ()
         self._firewall.follow(loaded.own_packets + of_sync)
 
@@ -92,8 +96,8 @@ class ProblemWatch:
             began = time.monotonic()
             try:
                 await self.examine(for_client=False, with_view=False)
-            except Exception as error:  # noqa: BLE001 - a fault in a report must not move the VIPs
-                self._emit(UpkeepFailed(f"cannot list the problems: {error!r}", "Report this bug."))
+            except RequestError as error:
+                self._emit(UpkeepFailed(error.problem.message, error.problem.hint))
                 pause = INTERVAL
                 continue
             pause = min(max(DELAY, (time.monotonic() - began) / SHARE), INTERVAL)
@@ -103,8 +107,16 @@ class ProblemWatch:
     async def examine(self, *, for_client: bool, with_view: bool) -> tuple[Snapshot, msgspec.Raw]:
         """Return the state with all problems, and apart from it the view of the IPVS process.
 
-        That view is made only *with_view*. It stays JSON, because it may be very large.
+        That view is made only *with_view*. It stays JSON, because it may be very large. Raises
+        :class:`RequestError`.
         """
+        try:
+            return await self._examine(for_client=for_client, with_view=with_view)
+        except Exception as error:  # a fault in a report must not end the daemon
+            message = f"cannot list the problems: {error!r}"
+            raise RequestError("internal", message, "Report this as a bug.") from error
+
+    async def _examine(self, *, for_client: bool, with_view: bool) -> tuple[Snapshot, msgspec.Raw]:
         await self._firewall.refresh(is_awaited=for_client)
         found: list[Problem] = []
 
@@ -131,6 +143,8 @@ class ProblemWatch:
         now = time.monotonic()
         found += (*ipvs.problems, *self._drift.problems(now), *self._mistakes)
         found += (*self.own_problems(), *self._control.problems)
+        if self._empty_pools:
+            found += of_empty_pools(self._empty_pools, self._holders)
         snapshot = Snapshot(self._describe(), None, router, tuple(found), bfd=bfd)
         snapshot = with_list(snapshot.with_cluster(self._control.cluster), self._firewall.blocking)
         for event in self._log.update(snapshot, now):

@@ -20,6 +20,7 @@ from lvskeeper.observe.status.served import (
     changed_rules,
     served_changes,
     served_instances,
+    server_changes,
     time_to_decide,
 )
 from lvskeeper.observe.views.role_title import role_title
@@ -132,6 +133,8 @@ def _changes(before: State, after: State, took: float) -> Iterator[ServedChange]
         else:
             why = "what it serves is unknown"
             yield ServedChange(f"the {role_title(role)}", "running", "silent", why)
+    if RoleName.DIRECTOR in before.keys() & after.keys():
+        yield from server_changes(before[RoleName.DIRECTOR], after[RoleName.DIRECTOR])
     for virtual, known in _with_known_servers(before, after):
         for key, why in dict(virtual.failing).items():
             if key not in known:

@@ -4,6 +4,7 @@
 """
 
 import contextlib
+import os
 from collections.abc import Iterable, Iterator
 from enum import Enum
 from pathlib import Path
@@ -285,6 +286,15 @@ def read_number(name: str, root: Path = ROOT) -> int | None:
         return int(read_proc_file(f"{root}/{name}"))
     except OSError, ValueError:
         return None
+
+
+def is_writable(name: str) -> bool:
+    """Return whether this process may set the sysctl *name*; in a container it may not."""
+    try:
+        os.close(os.open(ROOT / name, os.O_WRONLY))
+    except OSError:
+        return False
+    return True
 
 
 @contextlib.contextmanager

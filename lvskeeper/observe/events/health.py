@@ -328,8 +328,32 @@ class BackupServersRest(Event, frozen=True):
 
 
 @final
+class RealServerLeaving(Event, frozen=True):
+    """A healthy server gets no new clients any more, and keeps its connections with weight 0.
+
+    A reload has removed it, or it has given way to other servers.
+    """
+
+    NAME: ClassVar = "real_server_leaving"
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the server that leaves"]
+    connections: Annotated[int, "its connections, with those that have just been closed"]
+    longest: Annotated[str, "how long it stays at most"]
+
+
+@final
+class RealServerLeft(Event, frozen=True):
+    """Such a server has left the table: its connections or its time have ended, or it is silent."""
+
+    NAME: ClassVar = "real_server_left"
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the server that has left"]
+    connections: Annotated[int, "the connections that it still had"]
+
+
+@final
 class ClientsReset(Event, frozen=True):
-    """``on_server_down`` resets the clients of a failed real server, so that they connect again."""
+    """The clients of a server that has failed or left are reset, so that they connect again."""
 
     NAME: ClassVar = "clients_reset"
     service: Annotated[str, "the virtual service"]

@@ -78,6 +78,24 @@ class OverrideEnded(Event, frozen=True):
 
 
 @final
+class OverrideResumed(Event, frozen=True):
+    """A server has returned to the configuration, and an order from before its removal applies."""
+
+    NAME: ClassVar = "override_resumed"
+    LEVEL: ClassVar = Level.WARNING
+    MOMENTARY: ClassVar = "`lvskeeper status overrides` lists the order."
+    CURE: ClassVar = (
+        "If another machine has that address now, end the order with `lvskeeper undrain` or "
+        "`enable`."
+    )
+    virtual_server: Annotated[str, "the virtual server"]
+    real_server: Annotated[str, "the real server; empty for all of the virtual server"]
+    order: Annotated[str, "drain, weight or disable"]
+    by: Annotated[str, "who has given it"]
+    age: Annotated[str, "how long ago"]
+
+
+@final
 class OverrideOrphaned(Event, frozen=True):
     """A drained, disabled or re-weighted server is no longer in the configuration.
 

@@ -18,6 +18,9 @@ from lvskeeper.observe.views.router import Holder
 MAX_NAMED: Final = 8
 """Real servers in a proposed command."""
 
+NO_SERVER: Final = "it has no real server"
+NO_SERVER_REMEDY: Final = "Give it a real_server, or remove its block, and reload."
+
 _NOT_UP: Final = {
     "down": (Kind.SERVICE_DOWN, "is down"),
     "sorry": (Kind.SERVICE_DOWN, "has only its sorry server"),
@@ -81,7 +84,7 @@ def _of_service(virtual: VirtualView, holders: Sequence[Holder]) -> Iterator[Pro
             f"{name} {words}",
             _why_not_up(virtual),
             virtual_age(virtual),
-            remedy=_order_to_end(virtual),
+            remedy=_order_to_end(virtual) if virtual.servers else NO_SERVER_REMEDY,
             is_ordered=virtual.override is not None,
         )
     elif out := _missing_spares(virtual):
@@ -126,6 +129,8 @@ def _why_not_up(virtual: VirtualView) -> str:
         return virtual.blocked
     if virtual.override is not None:
         return override_in_words(virtual.override)
+    if not virtual.servers:
+        return NO_SERVER
     up = sum(server.up for server in virtual.servers)
     text = f"{up} of {count(len(virtual.servers), 'real server')} up"
     if virtual.state == "down":

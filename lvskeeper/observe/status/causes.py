@@ -59,7 +59,7 @@ def causes(virtual: VirtualView) -> Iterator[str]:
     if down and virtual.sticks:
         yield (
             f"UDP clients of {in_words(down)} stay on a server that is down until they pause; "
-            "to move them at once, add `on_server_down reset`"
+            "to move them at once, set net.ipv4.vs.expire_nodest_conn to 1"
         )
 
 

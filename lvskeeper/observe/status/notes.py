@@ -1,11 +1,14 @@
 """What is no problem, but often surprises people: why the addresses move or stay."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from lvskeeper.core.vrrp.states import Cause, FaultKind
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.observe.views.router import InstanceView
 from lvskeeper.observe.views.snapshot import Snapshot
+
+MAX_LEAVING: Final = 8
 
 
 def note_lines(snapshot: Snapshot) -> Iterator[str]:
@@ -29,6 +32,11 @@ def note_lines(snapshot: Snapshot) -> Iterator[str]:
             f"note: the router process runs without {in_words(refused)}, so a busy machine may "
             "delay adverts"
         )
+    leaving = snapshot.director.leaving if snapshot.director else ()
+    for server in leaving[:MAX_LEAVING]:
+        yield f"note: {server.real_server} leaves {server.virtual_server}: {server}"
+    if (more := len(leaving) - MAX_LEAVING) > 0:
+        yield f"note: {more} more are leaving; `lvskeeper status -o json` lists them"
     if failure := snapshot.daemon.mail_failure:
         yield f"note: smtp_server has not taken the last mail: {failure}"
 

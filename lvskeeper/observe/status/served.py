@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from math import inf
+from shlex import quote
 from typing import Final, final
 
 import msgspec
@@ -9,8 +10,10 @@ import msgspec
 from lvskeeper.core.health.causes import Cause
 from lvskeeper.core.ipvs.types import DestKey
 from lvskeeper.observe.problem import Problem
+from lvskeeper.observe.views.director import LeavingView, OrderView
 from lvskeeper.observe.views.router import InstanceView, RouterView, TrackView
 from lvskeeper.observe.views.snapshot import ServedChange
+from lvskeeper.units import format_duration
 
 EXTRA_ELECTION_DELAY: Final = 1.5
 """Seconds that an election may take in addition to its timer."""
@@ -56,6 +59,8 @@ class ServedView(msgspec.Struct, frozen=True):
     refused: tuple[str, ...] = ()
     """Refused changes of the IPVS table."""
     refusals: tuple[Problem, ...] = ()
+    leaving: tuple[LeavingView, ...] = ()
+    orders: tuple[OrderView, ...] = ()
 
 
 def served_instances(view: RouterView) -> list[Served]:
@@ -167,3 +172,26 @@ def served_changes(
     for old in was.values():
         gone = tuple(item for item in old.provides if old.here and item not in configured)
         yield ServedChange(old.name, old.state, "", "", gone)
+
+
+def server_changes(before: ServedView, after: ServedView) -> Iterator[ServedChange]:
+    """Yield the servers that a reload drains, and those that have returned to an old order."""
+    known = {(leaving.virtual_server, leaving.real_server) for leaving in before.leaving}
+    for leaving in after.leaving:
+        if (leaving.virtual_server, leaving.real_server) not in known:
+            name = f"real server {leaving.real_server} of {leaving.virtual_server}"
+            yield ServedChange(name, "up", "", str(leaving))
+    waited = {
+        (order.virtual_server, order.real_server) for order in before.orders if order.orphaned
+    }
+    for order in after.orders:
+        name, server, given = order.virtual_server, order.real_server, order.override
+        if (name, server) in waited and not order.orphaned:
+            end = f"undrain {quote(server)} --vs" if server else "enable"
+            why = (
+                f"the order `{given.kind}` of {format_duration(given.age)} ago holds again; "
+                f"`lvskeeper {end} {quote(name)}` ends it"
+            )
+            yield ServedChange(
+                f"real server {server} of {name}" if server else name, "", "ordered", why
+            )

@@ -14,6 +14,7 @@ from lvskeeper.core.firewall.blocking_rule import BlockingRule
 from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.views.access import AccessView
+from lvskeeper.units import format_count, format_duration
 
 STALE_TIMEOUT: Final = 5.0
 """Seconds after which a view counts as outdated."""
@@ -461,6 +462,23 @@ class HandoverProgressView(Struct, frozen=True):
 
 
 @final
+class LeavingView(Struct, frozen=True):
+    """A healthy server that has left its virtual server, and keeps its connections."""
+
+    virtual_server: str
+    real_server: str
+    connections: int
+    """With those that have just been closed."""
+    seconds_left: float
+
+    def __str__(self) -> str:
+        return (
+            f"it keeps its {format_count(self.connections, 'connection')} with weight 0, "
+            f"for at most {format_duration(self.seconds_left)}"
+        )
+
+
+@final
 class IpvsProcessView(Struct, frozen=True):
     """State of the IPVS process."""
 
@@ -507,3 +525,4 @@ class IpvsProcessView(Struct, frozen=True):
     """IPVS's sync daemons that run: ``master``, ``backup``, ``both`` or ``none``."""
     tcp_timeout: int = 0
     """Seconds for which IPVS keeps a silent connection."""
+    leaving: tuple[LeavingView, ...] = ()

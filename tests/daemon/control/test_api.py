@@ -227,7 +227,10 @@ async def main():
         await asyncio.sleep(0.01)
     reader, writer = await asyncio.open_unix_connection(folder / "control.sock")
     writer.write(b"GET /v1/snapshot HTTP/1.1\\r\\nHost: here\\r\\n\\r\\n")
-    print(await own_end.receive(msgspec.json.Decoder(FromControl)))
+    decoder = msgspec.json.Decoder(FromControl)
+    while type(message := await own_end.receive(decoder)).__name__ == "ControlFacts":
+        pass
+    print(message)
     print(stat.filemode((folder / "control.sock").lstat().st_mode))
     own_end.close()
 

@@ -18,7 +18,7 @@ from support.waiting import LIMIT, until
 from lvskeeper.cli.main import main
 from lvskeeper.daemon.control.cluster import Cluster
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Heartbeat, Stop, Stopped, encode
-from lvskeeper.daemon.ipc.requests import GetNode, Request, Response
+from lvskeeper.daemon.ipc.requests import Examined, GetNode, Request, Response
 from lvskeeper.daemon.supervisor.supervisor import Settings
 from lvskeeper.observe.events.cluster import NodeConfigurationDiffers, NodeHealthDiffers
 from lvskeeper.observe.views.director import IpvsProcessView
@@ -38,7 +38,8 @@ def director(sock: socket.socket) -> int:
                 sock.sendall(encode(Applied(generation, 3, 0, 1, 1)))
             case Request(number=number, question=question):
                 own = health(rs1=True, rs2=False)
-                view = own if isinstance(question, GetNode) else IpvsProcessView(time.monotonic())
+                whole = msgspec.Raw(msgspec.json.encode(IpvsProcessView(time.monotonic())))
+                view = own if isinstance(question, GetNode) else Examined((), whole)
                 sock.sendall(encode(Response(number, msgspec.Raw(msgspec.json.encode(view)))))
             case Stop():
                 sock.sendall(encode(Stopped(kept=False)))

@@ -435,6 +435,8 @@ async def test_no_role_is_killed_because_the_supervisor_stood_still(
                 case [Stop()]:
                     sock.sendall(encode(Stopped()))
                     return 0
+                case [Request(number=number)]:
+                    sock.sendall(encode(Response(number)))
                 case _:
                     return 0
 

@@ -8,6 +8,7 @@ from collections.abc import Set as AbstractSet
 from typing import Final, final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.pools import Pool as LocalPool
 from lvskeeper.core.health.agent import AgentState
@@ -194,10 +195,7 @@ def entries(
     scheduler = virtual.scheduler
     weightless = any(weight == 0 for _, _, weight in members)
     if weightless:
-        # Otherwise the kernel refuses clients whose hash leads to a server with weight 0.
-        scheduler = _PASSING_OVER.get(scheduler, scheduler)
-        if scheduler in _WITH_FALLBACK:
-            flags |= ServiceFlag.SCHED_1
+        scheduler, flags = _passing_over(scheduler, flags)
     # Reordering would add a server with weight 0 again, which changes its part of the hash.
     ordered = virtual.ordered and not weightless
     result = {}
@@ -217,6 +215,23 @@ def entries(
             ordered,
         )
     return result
+
+
+def with_draining(entry: Entry, servers: Iterable[Destination]) -> Entry:
+    """Return *entry* with further *servers*, which have weight 0."""
+    scheduler, flags = _passing_over(entry.service.scheduler, entry.service.flags)
+    return replace(
+        entry,
+        service=replace(entry.service, scheduler=scheduler, flags=flags),
+        destinations={**entry.destinations, **{server.key: server for server in servers}},
+        ordered=False,
+    )
+
+
+def _passing_over(scheduler: str, flags: ServiceFlag) -> tuple[str, ServiceFlag]:
+    """Return what keeps the kernel from refusing clients whose hash leads to a weight of 0."""
+    scheduler = _PASSING_OVER.get(scheduler, scheduler)
+    return scheduler, flags | ServiceFlag.SCHED_1 if scheduler in _WITH_FALLBACK else flags
 
 
 def idle_entries(

@@ -77,9 +77,18 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
     PROOF = OF_HEADERS
     LOSS = "get no header, and are refused"
 
-    def __init__(self, director: Director, blocked: dict[str, dict[DestKey, str]]) -> None:
-        """Keep in *blocked* the servers of each service that get no header, with the cause."""
+    def __init__(
+        self,
+        director: Director,
+        blocked: dict[str, dict[DestKey, str]],
+        draining: Callable[[], set[DestKey]] = set,
+    ) -> None:
+        """Keep in *blocked* the servers of each service that get no header, with the cause.
+
+        *draining* returns removed servers whose open connections still need the programs.
+        """
         super().__init__(director)
+        self._draining = draining
         self._blocked = blocked
         self._servers: dict[DestKey, bool] = {}
         self._configured: dict[DestKey, bool] = {}
@@ -97,9 +106,11 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
 
     @override
     async def after_table(self, spec: DirectorSpec) -> None:
-        """Send headers only to the servers of *spec*."""
+        """Send headers only to the servers of *spec*, and to those that are being drained."""
         await super().after_table(spec)
-        if (wanted := header_servers(spec)) != self._servers:
+        draining = {*(keys := self._draining()), *(DestKey(key.address, 0) for key in keys)}
+        kept = {key: self._servers[key] for key in draining & self._servers.keys()}
+        if (wanted := kept | header_servers(spec)) != self._servers:
             await self._send_to(wanted, spec)
         self._evaluate()
         if self._mismatches or self._questions:

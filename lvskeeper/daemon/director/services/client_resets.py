@@ -1,4 +1,4 @@
-"""``on_server_down reset``: ends connections to real servers that have been down for a while."""
+"""Ends the connections to real servers that have been down for a while, or have left."""
 
 import asyncio
 import contextlib
@@ -13,7 +13,7 @@ from typing import Final, final, override
 from msgspec.structs import replace
 
 from lvskeeper.core.fullnat.client_resets import TABLE, FailedServer, changes_text, resets_text
-from lvskeeper.core.ipvs.types import DestKey, Entry, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import TRANSLATING, Destination, DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.services.ipvs_table import IpvsTable
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
@@ -25,6 +25,8 @@ from lvskeeper.kernel.netlink.rtnetlink import ways_out
 from lvskeeper.kernel.netlink.rtnetlink_codec import LOOPBACK
 from lvskeeper.kernel.network.forged_segments import nudge
 from lvskeeper.kernel.nft.small_table import SmallTable
+from lvskeeper.kernel.system.programs import find_program
+from lvskeeper.kernel.system.sysctls import CONNTRACK, read_number
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.events.catalogue import UpkeepFailed
 from lvskeeper.observe.views.director import IpvsProcessView
@@ -54,14 +56,21 @@ class ClientResets(Component):
         director: Director,
         virtual_servers: VirtualServers,
         open_table: Callable[[], Awaitable[IpvsTable]],
+        departed: Callable[[], Iterable[tuple[ServiceKey, Destination]]],
     ) -> None:
+        """*departed* returns further servers, beside those with ``on_server_down reset``."""
         super().__init__(director)
+        self._departed = departed
+        self._destinations: dict[FailedServer, Destination] = {}
+        """Those further servers, which the configuration may no longer have."""
+        self._is_first = True
         self._open_table = open_table
         self._virtual_servers = virtual_servers
         self._names: frozenset[str] = frozenset()
         """The virtual servers in which a real server has ``on_server_down reset``."""
         self._may_set_sysctls = True
         self._rules = SmallTable(TABLE, "reset the clients of failed servers")
+        self._has_rules = False
         self._failed: frozenset[FailedServer] = frozenset()
         self._by_name: dict[str, tuple[FailedServer, ...]] = {}
         """The failed servers by virtual server."""
@@ -85,7 +94,9 @@ class ClientResets(Component):
         )
         self._may_set_sysctls = spec.manage_sysctls
         self._unsettled |= self._names | self._by_name.keys()
-        if self._names:  # a killed IPVS process's rules may name servers that are about to return
+        # A killed IPVS process's rules may name servers that are about to return.
+        if self._names or self._is_first:
+            self._is_first = False
             await self.check_tables()
 
     @override
@@ -98,7 +109,8 @@ class ClientResets(Component):
 
     @override
     def jobs(self) -> Iterator[Job]:
-        yield Job("resets of clients", self._reset_failed, INTERVAL, when=self._director.is_open)
+        is_open = self._director.is_open
+        yield Job("resets of clients", self._reset_failed, INTERVAL, SHARE, when=is_open)
 
     @override
     async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
@@ -112,7 +124,14 @@ class ClientResets(Component):
                 self._by_name[name] = tuple(self._find_failed(name))
                 if not self._by_name[name]:
                     del self._by_name[name]
-            failed = frozenset(chain.from_iterable(self._by_name.values()))
+            self._destinations, table = self._find_departed(), await self._open_table()
+            # A server must have left the table first.
+            left = (
+                it
+                for it in self._destinations
+                if it in self._failed or not table.is_pending(it.service)
+            )
+            failed = frozenset(chain(left, *self._by_name.values()))
             await self._reject(failed)
             news = failed - self._ended if self._listings < MAX_LISTINGS else frozenset()
             spec = self._director.spec
@@ -140,13 +159,16 @@ class ClientResets(Component):
             for name in names & self._by_name.keys()
             for failure in {*self._by_name[name]}.difference(self._find_failed(name))
         }
+        if self._destinations:
+            written = {*chain.from_iterable(self._by_name.values())} - back
+            back |= self._destinations.keys() - self._find_departed().keys() - written
         if back:
             async with self._lock:
                 await self._reject(self._failed - back)
 
     @override
     async def remove(self) -> None:
-        self._names, self._by_name = frozenset(), {}
+        self._names, self._by_name, self._destinations = frozenset(), {}, {}
         async with self._lock:
             await self.close()
 
@@ -171,14 +193,27 @@ class ClientResets(Component):
                 self._unsettled.add(name)
                 continue
             for key in virtual.spec.keys:
-                yield FailedServer(key, server.key_in(key), server.forward)
+                yield FailedServer(key, server.key_in(key), server.forward in TRANSLATING)
+
+    def _find_departed(self) -> dict[FailedServer, Destination]:
+        if not (departed := [*self._departed()]):
+            return {}
+        # No file must need conntrack or nftables only for these servers.
+        tracks = bool(read_number(CONNTRACK.name) and find_program("nft"))
+        return {
+            FailedServer(service, server.key, tracks and server.forward in TRANSLATING): server
+            for service, server in departed
+        }
 
     async def _reject(self, failed: frozenset[FailedServer]) -> None:
         if failed == self._failed:
             return
-        whole = partial(resets_text, failed) if failed else ""
-        edit = changes_text(self._failed, failed) if failed and self._failed else None
-        await asyncio.to_thread(self._rules.write, whole, edit)
+        needs_rules = bool(failed and self._names) or any(it.is_tracked for it in failed)
+        if needs_rules or self._has_rules:
+            whole = partial(resets_text, failed) if needs_rules else ""
+            edit = changes_text(self._failed, failed) if needs_rules and self._has_rules else None
+            await asyncio.to_thread(self._rules.write, whole, edit)
+        self._has_rules = needs_rules
         self._failed, self._ended = failed, self._ended & failed
 
     async def _end_connections(self, failed: frozenset[FailedServer]) -> None:
@@ -202,8 +237,8 @@ class ClientResets(Component):
     ) -> dict[FailedServer, list[DestKey]]:
         # List the two groups in parallel: their clients come from conntrack and from IPVS, and
         # IPVS's list is slow.
-        translated = frozenset(failure for failure in failed if failure.translated)
-        groups = filter(None, (translated, failed - translated))
+        tracked = frozenset(failure for failure in failed if failure.is_tracked)
+        groups = filter(None, (tracked, failed - tracked))
         clients = dict(ChainMap(*await asyncio.gather(*map(self._find_and_wake, groups))))
         for failure, found in sorted(clients.items()):
             self._total += len(found)
@@ -256,6 +291,13 @@ class ClientResets(Component):
         if not self._may_set_sysctls:
             return
         idle = await self._virtual_servers.idle({})
+        for failure in failed & self._destinations.keys():
+            if (
+                entry := idle.get(failure.service) or table.desired.get(failure.service)
+            ) is not None:
+                others = entry.destinations if failure.service in idle else {}
+                servers = {failure.server: self._destinations[failure], **others}
+                idle[failure.service] = replace(entry, destinations=servers)
         news, earlier = (
             {(failure.service, failure.server) for failure in part}
             for part in (self._ended & failed, self._ended - failed)
@@ -298,12 +340,12 @@ def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[D
     here = [failure for failure in _served_here(failed) if failure.service.port]
     # IPVS does not know the connections that came from the peer by conntrackd.
     wanted_pairs = {
-        (failure.service, failure.server): failure for failure in here if not failure.translated
+        (failure.service, failure.server): failure for failure in here if not failure.is_tracked
     }
     found = {wanted_pairs[key]: clients for key, clients in clients_of(wanted_pairs.keys()).items()}
     with contextlib.closing(ConntrackClient()) as conntrack:
         for failure in here:
-            if failure.translated:
+            if failure.is_tracked:
                 found[failure] = conntrack.clients_of(
                     failure.service.protocol, failure.virtual, failure.server
                 )
@@ -314,5 +356,5 @@ def _forget_flows(failed: Iterable[FailedServer]) -> None:
     """Delete the UDP flows that came from the peer by conntrackd, because they bypass IPVS."""
     with contextlib.closing(ConntrackClient()) as conntrack:
         for failure in failed:
-            if failure.translated and failure.service.protocol is Protocol.UDP:
+            if failure.is_tracked and failure.service.protocol is Protocol.UDP:
                 conntrack.forget(Protocol.UDP, failure.virtual, failure.server)

@@ -162,6 +162,15 @@ class IpvsTable:
         """The IPVS process's services: in the kernel, about to be added, or about to be removed."""
         return frozenset(self._desired.keys() | self._removing)
 
+    @property
+    def desired(self) -> dict[ServiceKey, Entry]:
+        """The services as the kernel should have them; only :meth:`want` may change them."""
+        return self._desired
+
+    def is_pending(self, key: ServiceKey) -> bool:
+        """Return whether :meth:`sync` has yet to begin with the last change of a service."""
+        return key in self._unsynced
+
     def refused(self, keys: Iterable[ServiceKey]) -> tuple[str, ...]:
         """Return the changes of *keys* that the kernel refuses, each with the reason."""
         return self._rejected.reasons(keys)
@@ -234,6 +243,10 @@ class IpvsTable:
         *services* is the result of a recent dump, if there is one.
         """
         return await self._entries((await self._existing(keys, services)).values())
+
+    async def foreign(self) -> set[ServiceKey]:
+        """Return the kernel's services that are not owned."""
+        return (await self._services()).keys() - self.owned
 
     async def sync(self, keys: AbstractSet[ServiceKey] | None = None) -> Outcome:
         """Apply the desired state of *keys*; by default apply all changes and verify the result.

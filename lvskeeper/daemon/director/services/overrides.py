@@ -207,9 +207,16 @@ class Overrides:
             virtual.name: {server_key(server) for server in virtual.real_servers}
             for virtual in spec.virtual_servers
         }
+        waiting = [it for it, order in self.book.entries.items() if order.orphaned is not None]
         for subject in self.book.follow(known, now):
             order = self.book.entries[subject]
             self._emit(events.OverrideOrphaned(*_names(subject), order.kind.value))
+        for subject in waiting:
+            if (order := self.book.entries[subject]).orphaned is None:
+                age = format_duration(now - order.since)
+                self._emit(
+                    events.OverrideResumed(*_names(subject), order.kind.value, order.by, age)
+                )
         self._unsaved = True
 
     async def poll(

@@ -3,8 +3,8 @@
 import asyncio
 import contextlib
 import time
-from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections import ChainMap, Counter
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from itertools import batched
 from operator import add
@@ -204,6 +204,13 @@ class Adoption(NamedTuple):
     """Virtual servers whose entries in the IPVS table may be different now."""
 
 
+type CompleteEntries = Callable[
+    [VirtualServerState, dict[ServiceKey, Entry], Mapping[ServiceKey, Entry]],
+    dict[ServiceKey, Entry],
+]
+"""Adds to the wanted services of a virtual server the servers that stay from those before."""
+
+
 @final
 class VirtualServers:
     """The virtual servers of the active configuration; reports what happens to them."""
@@ -232,6 +239,8 @@ class VirtualServers:
         self._changed_since = 0.0
         self._steps: dict[str, dict[DestKey, int]] = {}
         """By name, while the kernel has reduced weights: the reported steps of ``slow_start``."""
+        self._adopted: dict[ServiceKey, Entry] = {}
+        self.complete_entries: CompleteEntries = lambda _virtual, wanted, _before: wanted
 
     def __len__(self) -> int:
         return len(self._items)
@@ -293,7 +302,7 @@ class VirtualServers:
         now = asyncio.get_running_loop().time()
         fresh = [item for item in spec.virtual_servers if item.name not in self._items]
         actual = await table.read({key for item in fresh for key in item.keys})
-        priors = {}
+        self._adopted, priors = actual, {}
         time_slice = TimeSlice()
         for item in fresh:
             priors[item.name] = prior_of(item, actual, past.get(item.name), self._orders(item))
@@ -426,7 +435,7 @@ class VirtualServers:
         changes = changes_service(effects)
         self._up.pop(name, None)
         if changes:
-            self._mark_changed(name)
+            self.mark_changed(name)
         self._notifier.report(self._items[name].spec, effects)
         return changes
 
@@ -436,7 +445,7 @@ class VirtualServers:
         """Set the *servers* of the virtual server *name* that fail probes, and the *full* ones."""
         known = self._items[name].redispatch
         known.unresponsive, known.full = servers, full
-        self._mark_changed(name)
+        self.mark_changed(name)
 
     def starting(self) -> list[str]:
         """Return the names of all virtual servers that may be in a ``slow_start``."""
@@ -455,9 +464,10 @@ class VirtualServers:
             if steps != before:
                 self._report_steps(item, before, steps)
             if steps != before or (was_reduced and not steps) or (item.wlc and item.wlc.parts):
-                self._mark_changed(name)
+                self.mark_changed(name)
 
-    def _mark_changed(self, name: str) -> None:
+    def mark_changed(self, name: str) -> None:
+        """Let the next flush compute the services of the virtual server *name* again."""
         if not self._changed:
             self._changed_since = time.monotonic()
         self._changed.add(name)
@@ -488,7 +498,7 @@ class VirtualServers:
             if virtual is None:
                 continue
             effects = virtual.pool.order(self._orders(virtual.spec).weights, now)
-            self._mark_changed(name)
+            self.mark_changed(name)
             self._notifier.report(virtual.spec, effects)
 
     def take_changed(self) -> tuple[list[VirtualServerState], float]:
@@ -502,6 +512,10 @@ class VirtualServers:
         self._changed |= {
             item.spec.name for item in virtual_servers if self._items.get(item.spec.name) is item
         }
+
+    def drained(self, spec: VirtualServerSpec) -> AbstractSet[DestKey]:
+        """Return the servers of *spec* that an operator's order has taken out of the table."""
+        return self._orders(spec).gone
 
     def _orders(self, spec: VirtualServerSpec) -> Orders:
         return self._book.orders_of(spec.name, map(server_key, spec.real_servers))
@@ -534,7 +548,12 @@ class VirtualServers:
                 if item.steps(now):
                     # Servers that return together differ for moments that take_steps may miss.
                     self._steps.setdefault(item.spec.name, {})
-                table.want(item.entries(now, group, gone))
+                # At a start, the kernel may have servers that the file no longer has.
+                adopted = {
+                    key: self._adopted.pop(key) for key in item.spec.keys if key in self._adopted
+                }
+                before = ChainMap(table.desired, adopted)
+                table.want(self.complete_entries(item, item.entries(now, group, gone), before))
             await time_slice.yield_if_used()
 
 

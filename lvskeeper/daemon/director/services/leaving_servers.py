@@ -1,0 +1,345 @@
+"""Drains healthy servers that leave the table, and finds the servers whose clients need a reset.
+
+This is the shell around :mod:`lvskeeper.core.ipvs.departures`.
+"""
+
+import contextlib
+import errno
+import time
+from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping
+from itertools import islice
+from typing import Final, final, override
+
+from msgspec.structs import replace
+
+from lvskeeper.core.health.spec import CheckKind, CheckSpec, ProbeResult
+from lvskeeper.core.ipvs.departures import (
+    SORRY_TIMEOUT,
+    Departure,
+    Departures,
+    on_probe,
+    reset_delay,
+)
+from lvskeeper.core.ipvs.expiry import SINCE_LINUX
+from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Protocol, ServiceKey
+from lvskeeper.daemon.director.base.component import Component, Director, Job
+from lvskeeper.daemon.director.base.desired_ipvs import server_key, with_draining
+from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec
+from lvskeeper.errors import OperatorError
+from lvskeeper.kernel.system.release import is_at_least
+from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, TEMPLATES, is_writable, read_number
+from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
+from lvskeeper.observe.events import health as events
+from lvskeeper.observe.views.director import IpvsProcessView, LeavingView
+from lvskeeper.units import format_duration
+lazy from lvskeeper.probes.run_once import run_checks
+
+INTERVAL: Final = 1.0
+"""Seconds between two counts of the connections."""
+SHARE: Final = 0.05
+PROBE_TIMEOUT: Final = 5.0
+MAX_PROBES: Final = 64
+"""Servers that are probed at a time."""
+
+
+@final
+class LeavingServers(Component):
+    """Follows each server that leaves a service, whatever the reason is."""
+
+    def __init__(
+        self,
+        director: Director,
+        virtual_servers: VirtualServers,
+        flush: Callable[[], Awaitable[None]],
+    ) -> None:
+        super().__init__(director)
+        self._virtual_servers: Final = virtual_servers
+        self._flush: Final = flush
+        self.departures = Departures()
+        self._names: dict[ServiceKey, str] = {}
+        """The virtual server of each service that has departures."""
+        self._inhibited: set[str] = set()
+        """The virtual servers that keep a failed server in the table."""
+        self._gone: list[tuple[ServiceKey, Destination]] = []
+        """Those of their failed servers whose clients must be reset."""
+        self._sysctls: Final = HeldSysctls()
+        self._works = self._may_reset = False
+        virtual_servers.complete_entries = self._with_leaving
+
+    @override
+    async def before_table(self, spec: DirectorSpec) -> None:
+        # With this sysctl, the kernel itself ends the connections, and the operator wants that.
+        self._works = read_number(EXPIRE_NODEST) == 0
+        is_written = any(name == "expire_nodest_conn" for name, _ in spec.sysctls)
+        may_set = spec.manage_sysctls and not is_written and is_writable(EXPIRE_NODEST)
+        self._may_reset = may_set and is_at_least(SINCE_LINUX)
+
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
+        if self.departures:
+            keys = {key for virtual in spec.virtual_servers for key in virtual.keys}
+            for service, departure in self.departures:
+                if service not in keys:
+                    self.departures.forget(service, departure.destination.key)
+
+    @override
+    def jobs(self) -> Iterator[Job]:
+        is_steady = self._director.is_steady
+        yield Job("servers that leave", self._poll, INTERVAL, SHARE, when=is_steady)
+        yield Job("probes of servers that leave", self._probe, INTERVAL, when=is_steady)
+
+    @override
+    async def describe(self, view: IpvsProcessView) -> IpvsProcessView:
+        if self._works and self._may_reset:
+            virtuals = (
+                replace(found, sticks=self._keeps_clients(found.name)) if found.sticks else found
+                for found in view.virtual_servers
+            )
+            view = replace(view, virtual_servers=tuple(virtuals))
+        return replace(view, leaving=self.views())
+
+    @override
+    async def close(self) -> None:
+        self.departures, self._inhibited, self._gone = Departures(), set(), []
+        self._sysctls.release("leaving")
+
+    def views(self) -> tuple[LeavingView, ...]:
+        """Return the servers that are being drained."""
+        now, found = time.monotonic(), dict[tuple[str, str], LeavingView]()
+        for service, departure in self._draining():
+            names = self._names[service], str(departure.destination.key)
+            others = found[names].connections if names in found else 0
+            left = max(0.0, departure.drains_until - now)
+            found[names] = LeavingView(*names, others + departure.connections, left)
+        return tuple(found.values())
+
+    def to_reset(self) -> list[tuple[ServiceKey, Destination]]:
+        """Return the servers whose clients must be reset now."""
+        return [*self.departures.to_reset(time.monotonic()), *self._gone]
+
+    def draining_servers(self) -> set[DestKey]:
+        """Return the servers that only keep their open connections."""
+        return {departure.destination.key for _, departure in self._draining()}
+
+    def _draining(self) -> list[tuple[ServiceKey, Departure]]:
+        return [(service, departure) for service, departure in self.departures if departure.drains]
+
+    def _keeps_clients(self, name: str) -> bool:
+        virtual = self._virtual_servers.get(name)
+        return virtual is None or any(server.keeps_clients for server in virtual.spec.real_servers)
+
+    def _with_leaving(
+        self,
+        virtual: VirtualServerState,
+        wanted: dict[ServiceKey, Entry],
+        before: Mapping[ServiceKey, Entry],
+    ) -> dict[ServiceKey, Entry]:
+        """Return the *wanted* services with their draining servers; *before* is the table now."""
+        if not (self._works or self.departures):
+            return wanted
+        if self._may_reset and any(real.inhibit_on_failure for real in virtual.spec.real_servers):
+            self._inhibited.add(virtual.spec.name)
+            # A server that is about to get clients again must not have them reset.
+            self._gone = [(service, it) for service, it in self._gone if service not in wanted]
+            self._gone += self._gone_of(virtual, time.monotonic())
+        for service, entry in wanted.items():
+            present = before[service].destinations if service in before else {}
+            known = self.departures.of(service)
+            if not known and present.keys() <= entry.destinations.keys():
+                continue
+            self._names[service] = virtual.spec.name
+            configured = {real.key_in(service): real for real in virtual.spec.real_servers}
+            leaving = present.keys() - entry.destinations.keys() - known.keys()
+            self._continue(virtual, service, entry.destinations, configured)
+            if leaving and self._works:
+                self._begin(virtual, service, (present[key] for key in leaving), configured)
+            draining = [it.destination for it in self.departures.of(service).values() if it.drains]
+            if draining:
+                wanted[service] = with_draining(entry, draining)
+        return wanted
+
+    def _continue(
+        self,
+        virtual: VirtualServerState,
+        service: ServiceKey,
+        wanted: Container[DestKey],
+        configured: Mapping[DestKey, RealServerSpec],
+    ) -> None:
+        """End the departures of servers that are back, have failed, or have been drained."""
+        now = time.monotonic()
+        for key, departure in list(self.departures.of(service).items()):
+            spec, server = configured.get(key), departure.destination
+            if key in wanted:
+                self.departures.forget(service, key)
+            elif departure.drains and spec is not None and _has_failed(virtual, spec):
+                self._reset(service, server, spec, now)
+            elif departure.drains and now >= departure.drains_until:
+                self.departures.forget(service, key)
+                if departure.connections:
+                    self._end(virtual, service, server, now)
+                self._emit(
+                    events.RealServerLeft(virtual.spec.name, str(key), departure.connections)
+                )
+
+    def _begin(
+        self,
+        virtual: VirtualServerState,
+        service: ServiceKey,
+        leaving: Iterable[Destination],
+        configured: Mapping[DestKey, RealServerSpec],
+    ) -> None:
+        now, counts = time.monotonic(), self._count(service)
+        drained = self._virtual_servers.drained(virtual.spec)
+        for server in leaving:
+            spec, connections = configured.get(server.key), counts.get(server.key, 0)
+            if spec is not None and _has_failed(virtual, spec):
+                # Connections that came from the peer by conntrackd are not in IPVS.
+                if connections or self._director.spec.state_sync:
+                    self._reset(service, server, spec, now)
+            elif spec is not None and server_key(spec) in drained:
+                # Its order has reached its deadline. An order moves the flows of UDP itself.
+                if connections and service.protocol is not Protocol.UDP:
+                    self._end(virtual, service, server, now)
+            elif connections:
+                self._drain(virtual, service, server, connections, now)
+
+    def _drain(
+        self,
+        virtual: VirtualServerState,
+        service: ServiceKey,
+        server: Destination,
+        connections: int,
+        now: float,
+    ) -> None:
+        spec = virtual.spec
+        limit = spec.drain_timeout
+        if spec.sorry_server is not None and spec.sorry_server.key_in(service) == server.key:
+            limit = min(limit, SORRY_TIMEOUT)
+        # A flow of UDP has no end to wait for.
+        moves = service.protocol is Protocol.UDP and self._may_reset and not spec.keeps_clients
+        if not limit or moves or (spec.persistence and not self._let_sticky_clients_leave()):
+            self._end(virtual, service, server, now)
+            return
+        self.departures.drain(service, server, connections, now, limit)
+        longest = format_duration(limit)
+        self._emit(events.RealServerLeaving(spec.name, str(server.key), connections, longest))
+
+    def _reset(
+        self, service: ServiceKey, server: Destination, spec: RealServerSpec, now: float
+    ) -> None:
+        """Reset the clients of a failed *server* at the time of its *spec*, or at the usual one."""
+        delay = spec.reset_after
+        if delay is None and self._may_reset and not spec.keeps_clients:
+            delay = reset_delay(service)
+        self.departures.reset(service, server, None if delay is None else now + delay)
+
+    def _end(
+        self, virtual: VirtualServerState, service: ServiceKey, server: Destination, now: float
+    ) -> None:
+        """Let *server* leave the table, and reset its remaining clients at once."""
+        resets = self._may_reset and not virtual.spec.keeps_clients
+        self.departures.reset(service, server, now if resets else None)
+
+    def _let_sticky_clients_leave(self) -> bool:
+        """Keep persistent clients from servers with weight 0; return whether that works.
+
+        The sysctl holds for all services, and a site may use weight 0 to let such clients finish.
+        """
+        spec = self._director.spec
+        is_written = any(name == "expire_quiescent_template" for name, _ in spec.sysctls)
+        is_needed = any(
+            share.live and not share.weight
+            for virtual in self._virtual_servers
+            if virtual.spec.persistence
+            for share in virtual.pool.serving().servers
+        )
+        if spec.manage_sysctls and not (is_written or is_needed):
+            self._sysctls.hold("leaving", [TEMPLATES])
+        else:
+            self._sysctls.release("leaving")
+        return read_number(TEMPLATES.name) == 1
+
+    def _count(self, service: ServiceKey) -> dict[DestKey, int]:
+        """Return the entries of each server, also closed ones: some are open in one direction."""
+        with contextlib.suppress(OperatorError):  # the service is not in the kernel
+            counts = self._director.client.connection_counts(service)
+            return {key: active + inactive for key, active, inactive in counts}
+        return {}
+
+    async def _poll(self) -> None:
+        now = time.monotonic()
+        self._follow_inhibited(now)
+        draining = [
+            (service, departure, virtual)
+            for service, departure in self._draining()
+            if (virtual := self._virtual_servers.get(self._names[service]))
+        ]
+        is_sticky = any(virtual.spec.persistence for *_, virtual in draining)
+        holds_sticky = is_sticky and not self._let_sticky_clients_leave()
+        if not is_sticky:
+            self._sysctls.release("leaving")
+        counts = {service: self._count(service) for service in {found[0] for found in draining}}
+        has_ended = False
+        for service, departure, virtual in draining:
+            departure.connections = counts[service].get(departure.destination.key, 0)
+            if not departure.connections or (holds_sticky and virtual.spec.persistence):
+                departure.drains_until = now
+            if now >= departure.drains_until:
+                self._virtual_servers.mark_changed(virtual.spec.name)
+                has_ended = True
+        if not self.departures:
+            self._names.clear()
+        if has_ended:
+            await self._flush()
+
+    def _follow_inhibited(self, now: float) -> None:
+        virtuals = filter(None, map(self._virtual_servers.get, self._inhibited))
+        down = [it for it in virtuals if not all(state.up for state in it.pool.servers.values())]
+        self._inhibited = {virtual.spec.name for virtual in down}
+        self._gone = [gone for virtual in down for gone in self._gone_of(virtual, now)]
+
+    def _gone_of(
+        self, virtual: VirtualServerState, now: float
+    ) -> Iterator[tuple[ServiceKey, Destination]]:
+        """Yield the failed servers with ``inhibit_on_failure`` that cannot serve their clients.
+
+        A machine that answers serves or ends its connections itself, as that keyword intends.
+        """
+        for spec, state in zip(
+            virtual.spec.real_servers, virtual.pool.servers.values(), strict=True
+        ):
+            if not spec.inhibit_on_failure or spec.keeps_clients or not _has_failed(virtual, spec):
+                continue
+            is_silent = all(_is_unanswered(it.last) for it in state.checkers if it.last)
+            for service in virtual.spec.keys:
+                is_due = spec.reset_after is None and now - state.since >= reset_delay(service)
+                if is_due and (is_silent or service.protocol is Protocol.UDP):
+                    yield service, Destination(spec.key_in(service), spec.forward, 0)
+
+    async def _probe(self) -> None:
+        """Probe the draining servers: one that is switched off cannot end its connections."""
+        now, due = time.monotonic(), dict[DestKey, list[Departure]]()
+        for service, departure in self._draining():
+            key = departure.destination.key
+            if now >= departure.probe_at and key.port and service.protocol is Protocol.TCP:
+                due.setdefault(key, []).append(departure)
+        if chosen := [*islice(due, MAX_PROBES)]:
+            probes = (
+                CheckSpec(CheckKind.TCP, *key, PROBE_TIMEOUT, half_open=True) for key in chosen
+            )
+            for key, result in zip(chosen, await run_checks(probes, {}), strict=True):
+                for departure in due[key]:
+                    on_probe(departure, now, answers=not _is_unanswered(result))
+
+
+def _has_failed(virtual: VirtualServerState, server: RealServerSpec) -> bool:
+    """Return whether a check has failed; a server that waits for its first result has not."""
+    state = virtual.pool.servers[server_key(server)]
+    if state.up:
+        return False
+    return any(checker.last and not checker.last.ok for checker in state.checkers)
+
+
+def _is_unanswered(result: ProbeResult) -> bool:
+    return result.errno in {errno.ETIMEDOUT, errno.EHOSTUNREACH}
