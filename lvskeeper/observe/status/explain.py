@@ -169,6 +169,8 @@ def _why_idle(server: ServerView, virtual: VirtualView) -> str:
         return "idle: until the quorum is reached, only the sorry server serves"
     if server.override is not None and not server.override.weight:
         return f"out of service by an operator: {in_words(server.override)}"
+    if server.waits:
+        return "it is new, and waits for its first check"
     if not server.effective and server.configured:
         return "its checks set its weight to 0"
     return "its weight is 0"
@@ -310,7 +312,7 @@ def _server_changes(server: ServerView, virtual: VirtualView, delay: float) -> I
     if not server.up:
         yield f"if its checks succeed, it comes up ({_probe_times(server, delay)})"
     elif server.suspect:
-        yield "if it answers a probe or a check, it gets its weight again"
+        yield "if that ends, or no other server is left, it gets its weight again"
         if server.checks:
             yield "if its checks fail, it goes down"
     elif virtual.sorry_serves:

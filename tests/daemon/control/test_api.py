@@ -24,7 +24,7 @@ from support.waiting import LIMIT, wait_until
 from lvskeeper.cli.client import STATUSES, Client
 from lvskeeper.daemon.control.api import ROUTES
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Heartbeat, Stop, Stopped, encode
-from lvskeeper.daemon.ipc.requests import Request, Response
+from lvskeeper.daemon.ipc.requests import Examine, Examined, Request, Response
 from lvskeeper.errors import ExitStatus, OperatorError
 from lvskeeper.observe.views.director import IpvsProcessView
 from lvskeeper.observe.views.snapshot import CODES, Snapshot
@@ -42,11 +42,13 @@ def answering(delay: float = 0.0, *, dies: bool = False) -> Callable[[socket.soc
             match message:
                 case Apply(generation=generation):
                     sock.sendall(encode(Applied(generation, 3, 0, 1, 1)))
-                case Request(number=number):
+                case Request(number=number, question=question):
                     if dies:
                         return 1
                     time.sleep(delay)
                     view = msgspec.json.encode(IpvsProcessView(time.monotonic(), "mainline"))
+                    if isinstance(question, Examine):
+                        view = msgspec.json.encode(Examined((), msgspec.Raw(view)))
                     sock.sendall(encode(Response(number, msgspec.Raw(view))))
                 case Stop():
                     sock.sendall(encode(Stopped(kept=False)))
@@ -225,7 +227,10 @@ async def main():
         await asyncio.sleep(0.01)
     reader, writer = await asyncio.open_unix_connection(folder / "control.sock")
     writer.write(b"GET /v1/snapshot HTTP/1.1\\r\\nHost: here\\r\\n\\r\\n")
-    print(await own_end.receive(msgspec.json.Decoder(FromControl)))
+    decoder = msgspec.json.Decoder(FromControl)
+    while type(message := await own_end.receive(decoder)).__name__ == "ControlFacts":
+        pass
+    print(message)
     print(stat.filemode((folder / "control.sock").lstat().st_mode))
     own_end.close()
 

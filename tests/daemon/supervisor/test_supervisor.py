@@ -114,7 +114,9 @@ async def test_a_broken_file_ends_the_start_with_its_places(tmp_path: Path) -> N
         assert daemon.task is not None
         assert await asyncio.wait_for(daemon.task, LIMIT) is ExitStatus.CONFIG
     assert len(daemon.named("configuration_refused")) == 1
-    assert "lvskeeper.conf:4:" in daemon.report.getvalue()
+    assert "lvskeeper.conf:4:" in str(
+        [it for it in daemon.events if it.NAME == "configuration_error"]
+    )
     assert not (tmp_path / "applied").exists()
 
 
@@ -139,7 +141,7 @@ async def test_an_empty_file_ends_the_start(tmp_path: Path) -> None:
     async with running(tmp_path, "# nothing\n") as daemon:
         assert daemon.task is not None
         assert await asyncio.wait_for(daemon.task, LIMIT) is ExitStatus.CONFIG
-    assert "--allow-empty" in daemon.report.getvalue()
+    assert "--allow-empty" in str([it for it in daemon.events if it.NAME == "configuration_error"])
     assert not (tmp_path / "applied").exists()
 
 
@@ -433,6 +435,8 @@ async def test_no_role_is_killed_because_the_supervisor_stood_still(
                 case [Stop()]:
                     sock.sendall(encode(Stopped()))
                     return 0
+                case [Request(number=number)]:
+                    sock.sendall(encode(Response(number)))
                 case _:
                     return 0
 

@@ -228,7 +228,7 @@ def test_a_drained_server_is_removed_without_a_failed_request(site: Site) -> Non
 
 
 def test_a_refused_file_changes_nothing(site: Site) -> None:
-    before, noise = site.rules(), site.daemon.noise
+    before = site.rules()
     with site.traffic() as traffic:
         site.daemon.file.write_text(configuration().replace("lb_algo wrr", "lb_algo wr", 1))
         mark = site.daemon.reload()
@@ -238,7 +238,7 @@ def test_a_refused_file_changes_nothing(site: Site) -> None:
         counts = traffic.stop()
     assert refused.fields["errors"] == 1
     assert "lvskeeper.conf:" in refused.fields["first"]
-    assert "hint:" in site.daemon.noise.removeprefix(noise)
+    assert site.daemon.events("configuration_error")[-1].fields["hint"]
     assert counts.failed == 0, counts
     assert site.rules() == before
 

@@ -133,7 +133,7 @@ def test_no_output_has_a_secret(tmp_path: Path, more: str) -> None:
             for web, daemon in daemons.items()
             for name, text in what_the_admitted_may_read(daemon).items()
         }
-        assert all(daemon.take_noise() for daemon in daemons.values())
+        assert all(daemon.events("configuration_error") for daemon in daemons.values())
     keys = [*spellings(PASSWORD), *spellings(KEY)]
     secrets = (*keys, *ARGUMENTS)
     assert [(place, one) for place, text in seen.items() for one in secrets if one in text] == []
