@@ -15,7 +15,6 @@ virtual_servers:
     protocol: TCP
     lb_algo: wlc
     lb_kind: NAT
-    redispatch: true
     delay_loop: 5
     virtualhost: www.example.com
     real_servers:

@@ -21,7 +21,6 @@ virtual_servers:
     protocol: TCP
     lb_algo: wrr
     lb_kind: FNAT
-    redispatch: true
     laddr_group_name: lips
 
     delay_loop: 5

@@ -17,7 +17,6 @@ virtual_servers:
     protocol: TCP
     lb_algo: mh
     lb_kind: FNAT
-    redispatch: true
     laddr_group_name: lips
     vip_bind_dev: lo
     alpha: yes

@@ -20,7 +20,6 @@ virtual_servers:
     protocol: TCP
     lb_algo: wlc
     lb_kind: FNAT
-    redispatch: true
     laddr_group_name: lips
     laddr_ports: 10000-65535
     syn_proxy: yes
@@ -35,7 +34,6 @@ virtual_servers:
     protocol: TCP
     lb_algo: wlc
     lb_kind: FNAT
-    redispatch: true
     laddr_group_name: lips
     syn_proxy: above 500/s
     delay_loop: 5

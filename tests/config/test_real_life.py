@@ -17,7 +17,7 @@ def test_it_loads_with_warnings() -> None:
     loaded = load(str(FILE), LocalFiles())
     assert loaded.config is not None, [str(one) for one in loaded.errors]
     for one in loaded.diagnostics:
-        only_informs = one.code.number in {"LK0219", "LK0366", "LK0431"}
+        only_informs = one.code.number in {"LK0219", "LK0431"}
         assert one.severity is (Severity.NOTE if only_informs else Severity.WARNING)
     skipped = {
         one.message.split("'")[1] for one in loaded.diagnostics if one.code.number == "LK0203"
@@ -28,7 +28,7 @@ def test_it_loads_with_warnings() -> None:
         for one in loaded.diagnostics
         if one.code is not Code.CLEAR_PASSWORD  # modes of the tree
     }
-    assert set(others) == {"LK0219", "LK0366", "LK0423", "LK0432"}
+    assert set(others) == {"LK0219", "LK0423", "LK0432"}
     assert others["LK0423"].startswith(
         "in the group 'VG_1' the weight of a single member has no effect"
     )

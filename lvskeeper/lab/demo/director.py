@@ -62,7 +62,6 @@ virtual_server %(vip)s 80 {
     protocol TCP
     laddr_group_name lips
     toa
-    redispatch
     retry 1
     delay_before_retry 0.3
 %(servers)s}

@@ -378,7 +378,7 @@ class DriftRepaired(Event, frozen=True):
 
 @final
 class SysctlSet(Event, frozen=True):
-    """lvskeeper set a sysctl that FULLNAT, a VMAC or PING_CHECK needs."""
+    """lvskeeper set a sysctl that a feature needs, such as FULLNAT or a VMAC."""
 
     NAME: ClassVar = "sysctl_set"
     LEVEL: ClassVar = Level.NOTICE

@@ -284,7 +284,7 @@ SERVICE_METRICS: Final = (
     _of_redispatch(
         "suspect",
         "1 if the real server has weight 0 because it fails its probes. Otherwise 0, or absent "
-        "without `redispatch`.",
+        "unless `redispatch` is written.",
         lambda view: view.suspect,
     ),
     _of_redispatch(

@@ -1,9 +1,8 @@
-"""``check`` says where ``redispatch`` has no effect, and proposes it where it would work."""
+"""``check`` says where ``redispatch`` has no effect; the default is silent."""
 
 import pytest
 from support.config.memory_files import MemoryFiles
 
-from lvskeeper.config.lint.redispatch import redispatch_advice
 from lvskeeper.config.load import load
 from lvskeeper.daemon.compile.director import compile_director
 
@@ -39,8 +38,11 @@ def test_the_daemon_leaves_it_out_where_check_warns(lines, more, obstacle):
 
 
 @pytest.mark.parametrize(
-    ("lines", "proposed"),
-    [("", True), ("redispatch", False), ("lb_kind DR", False), ("persistence_timeout 60", False)],
+    ("lines", "is_on"),
+    [("", True), ("lb_kind DR", True), ("redispatch no", False), ("persistence_timeout 60", False)],
 )
-def test_it_is_proposed_where_it_would_work(lines, proposed):
-    assert ("with `redispatch`" in redispatch_advice(loaded(lines).config)) is proposed
+def test_it_is_on_where_it_can_work_and_not_switched_off(lines, is_on):
+    found = loaded(lines)
+    assert not found.diagnostics
+    (virtual,) = compile_director(found.config).virtual_servers
+    assert virtual.moves_clients is is_on

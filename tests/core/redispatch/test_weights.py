@@ -4,6 +4,8 @@ import pytest
 
 from lvskeeper.core.health.pool import Serving, Share
 from lvskeeper.core.redispatch.weights import (
+    UNTESTED,
+    Doubt,
     ProbeFailure,
     Scheduling,
     all_refuse,
@@ -87,3 +89,11 @@ def test_a_closed_port_concerns_only_its_clients():
 @pytest.mark.parametrize(("second", "expected"), [(REFUSES, True), (SILENT, False), (None, False)])
 def test_a_silent_server_may_be_merely_full(second, expected):
     assert all_refuse(serving(a=1, b=1, c=0), {"a": REFUSES, "b": second}) is expected
+
+
+@pytest.mark.parametrize(
+    ("servers", "suspects"), [("abcd", "abc"), ("abc", "ab"), ("ab", "a"), ("b", "")]
+)
+def test_the_servers_with_the_lightest_doubt_serve(servers, suspects):
+    doubts = {"a": SILENT, "b": SILENT._replace(doubt=Doubt.CERTIFICATE), "c": UNTESTED}
+    assert suspects_in(serving(**dict.fromkeys(servers, 1)), doubts, RR) == set(suspects)

@@ -5,14 +5,12 @@ The services of a test fail at the same time, each in its own way.
 
 import asyncio
 import contextlib
-import subprocess
 import sys
 from functools import partial
 
 import pytest
-from support.networks.flat_network import real_servers
 from support.traffic.dying_servers import PASSING_CHECK, Service
-from support.traffic.redispatch_scenarios import MAX_WAIT, events, moves, play, served
+from support.traffic.redispatch_scenarios import MAX_WAIT, events, moves, open_tunnels, play, served
 
 from lvskeeper.cli.client import Client
 from lvskeeper.lab.vm.kernels import inside_vm
@@ -24,21 +22,6 @@ pytestmark = [
     pytest.mark.ipvs,
     pytest.mark.skipif(not inside_vm(), reason="it judges durations: only in a VM"),
 ]
-
-
-def open_tunnels(services, lab):
-    modules = ("ipip", "ip6_tunnel", "ip_gre", "fou", "sit")
-    subprocess.run(["modprobe", "-a", *modules], check=True)
-    for position, space in enumerate(real_servers(lab)):
-        own = {service.addresses[position] for service in services}
-        six = [address for address in own if ":" in address]
-        checksummed = [item.addresses[position] for item in services if "gre csum" in item.method]
-        space.ip(
-            "fou add port 6080 gue",
-            *(f"link set {device} up" for device in ("tunl0", "gre0", "sit0")),
-            *(f"link add tun{at[-3:]} up type ip6tnl mode any local {at} remote ::" for at in six),
-            *(f"link add checked up type gre local {at} icsum" for at in checksummed),
-        )
 
 
 async def short_silence(service, daemon, lab):
@@ -100,7 +83,7 @@ async def restarts_in_turn(service, daemon, _lab):
     visits = await service.visits(7)
     assert len(events(daemon, service, "real_server_suspect")) >= 3, str(visits)
     assert 1 in {visit.server for visit in visits[-15:]}
-    if service.keyword:
+    if service.keyword != "redispatch no":
         return served(visits)
     assert sum(visits.errors.values()) <= 6, str(visits)
     return visits
@@ -129,7 +112,7 @@ def test_the_servers_restart_one_by_one(tmp_path):
     play(tmp_path, [
         (Service("FNAT", "lb_algo wlc"), restarts_in_turn),
         (Service("NAT", "retry 0\ndelay_loop 2"), restarts_in_turn),
-        (Service("NAT", "lb_algo wlc", keyword=""), restarts_in_turn),
+        (Service("NAT", "lb_algo wlc", keyword="redispatch no"), restarts_in_turn),
     ])  # fmt: skip
 
 

@@ -225,7 +225,7 @@ def test_reloads_keep_suspects_and_waiting_clients(tmp_path):
         assert weights(lab) == [0, 1, 1]
         assert len(events(daemon, service, "real_server_suspect", "real_server_cleared")) == 1
 
-        await reload(daemon, text.replace("redispatch", ""))
+        await reload(daemon, text.replace("redispatch", "redispatch no"))
         assert weights(lab) == [1, 1, 1]
         assert "pending" not in lab.director.run(["nft", "list", "ruleset"]).stdout
 

@@ -91,7 +91,6 @@ virtual_server {VIP} {WEB} {{
     lb_algo rr
     {FULLNAT}
     delay_loop 5
-    redispatch
     real_server 198.51.100.21 {WEB} {{
         {HTTP_GET}
     }}

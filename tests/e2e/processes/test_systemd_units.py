@@ -140,7 +140,7 @@ def test_the_commands_of_a_day_work_under_the_unit(director: Container, client: 
 
     filters = partial(director.run, "tc", "filter", "show", "dev", "eth0", "ingress")
     assert "lvskeeper" not in filters().stdout
-    (director.root / FILE).write_text(text.replace("redispatch", "fast_path"))
+    (director.root / FILE).write_text(text.replace("lb_kind FNAT", "lb_kind FNAT\nfast_path"))
     lvskeeper("reload")
     wait_until(lambda: "lvskeeper" in filters().stdout, partial(journal_of, director), pause=0.5)
     lvskeeper("drain", "192.0.2.21", "--wait", "--limit", "50s")

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import socket
+import subprocess
 import sys
 from functools import partial
 
@@ -63,6 +64,21 @@ def start(daemon, services):
         )
 
     wait_until(checked, "some checks have no result", limit=START_TIMEOUT, pause=1.0)
+
+
+def open_tunnels(services, lab):
+    modules = ("ipip", "ip6_tunnel", "ip_gre", "fou", "sit")
+    subprocess.run(["modprobe", "-a", *modules], check=True)
+    for position, space in enumerate(real_servers(lab)):
+        own = {service.addresses[position] for service in services}
+        six = [address for address in own if ":" in address]
+        checksummed = [item.addresses[position] for item in services if "gre csum" in item.method]
+        space.ip(
+            "fou add port 6080 gue",
+            *(f"link set {device} up" for device in ("tunl0", "gre0", "sit0")),
+            *(f"link add tun{at[-3:]} up type ip6tnl mode any local {at} remote ::" for at in six),
+            *(f"link add checked up type gre local {at} icsum" for at in checksummed),
+        )
 
 
 def events(daemon, service, *names):

@@ -9,10 +9,10 @@ from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.health.pool_server import Server
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, QuorumSpec, Tls
 from lvskeeper.core.ipvs.types import DestKey
-from lvskeeper.daemon.director.checks.certificate_expiry import (
+from lvskeeper.daemon.director.checks.server_certificates import (
     DAY,
     MAX_CERTIFICATES,
-    CertificateExpiry,
+    ServerCertificates,
 )
 from lvskeeper.observe.events.event import Event
 from lvskeeper.observe.events.health import CertificateExpires
@@ -28,7 +28,7 @@ def test_each_expiring_certificate_is_reported_once_a_day(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     events: list[Event] = []
-    watch = CertificateExpiry(events.append)
+    watch = ServerCertificates(events.append)
     pools = {"web": Pool([Server(KEY, 1, (SPEC,))], QuorumSpec(), 0.0)}
     ((_, checker),) = pools["web"].checkers
     first = NOW + 29.5 * DAY
@@ -53,7 +53,7 @@ def test_a_certificate_may_expire_after_2038(monkeypatch: pytest.MonkeyPatch) ->
     events: list[Event] = []
     ((_, checker),) = Pool([Server(KEY, 1, (SPEC,))], QuorumSpec(), 0.0).checkers
     monkeypatch.setattr(time, "time", lambda: 2**31 - DAY)
-    CertificateExpiry(events.append).note("web", KEY, checker, 2.0**31)
+    ServerCertificates(events.append).note("web", KEY, checker, 2.0**31)
     assert isinstance(events[0], CertificateExpires)
     assert events[0].expires == "2038-01-19T03:14:08Z"
 
@@ -63,7 +63,7 @@ def test_two_certificates_that_a_server_shows_in_turn_are_each_reported_once_a_d
 ) -> None:
     monkeypatch.setattr(time, "time", lambda: NOW)
     events: list[Event] = []
-    watch = CertificateExpiry(events.append)
+    watch = ServerCertificates(events.append)
     checker = Checker(SPEC, 0.0)
     for _ in range(10):
         for days in (5, 9, 400):
@@ -75,7 +75,7 @@ def test_two_certificates_that_a_server_shows_in_turn_are_each_reported_once_a_d
 
 
 def test_it_is_a_problem_until_the_server_no_longer_shows_it_or_the_check_is_gone() -> None:
-    watch, checker = CertificateExpiry(lambda _event: None), Checker(SPEC, 0.0)
+    watch, checker = ServerCertificates(lambda _event: None), Checker(SPEC, 0.0)
     watch.note("web", KEY, checker, time.time() + DAY)
     for _ in range(MAX_CERTIFICATES):  # it may use several in turn
         assert [problem.subject for problem in watch.problems()] == [str(KEY)]
