@@ -1,10 +1,6 @@
 # yaml-language-server: $schema=../docs/lvskeeper.schema.json
 # The same as checks.conf. Several checks of one kind are a list.
 
-global_defs:
-  ipvs_sysctls:
-    expire_nodest_conn: 1 # DNS clients leave a failed server at once
-
 track_files:
   - name: drain # echo 1 > /run/drain-12 takes a server out
     file: /run/drain-12

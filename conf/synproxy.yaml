@@ -6,8 +6,6 @@ global_defs:
   defence_tcp_drop: yes
   defence_frag_drop: yes
   defence_udp_drop: yes
-  ipvs_sysctls:
-    expire_nodest_conn: 1
 
 local_address_groups:
   lips:

@@ -25,7 +25,7 @@ _REASONS: Final = (
     ("held_", _HOLD, "(wait some seconds)"),
     ("synproxy", "`syn_proxy` accepts only the answer to its SYN cookie",
      sysctl_command({"net.netfilter.nf_conntrack_tcp_loose": 1})),
-    ("_resets ", "`on_server_down reset` disconnects the clients of a failed real server",
+    ("_resets ", "lvskeeper disconnects the clients of a real server that has failed or left",
      "(let the client connect again; `lvskeeper status rs` shows why the server is down)"),
     ("_handshakes ", "`redispatch` hides the first refusal of a real server from its client",
      "(the client's next SYN reaches another server; `lvskeeper status rs` shows suspects)"),

@@ -365,7 +365,7 @@ SERVICE_METRICS: Final = (
     ),
     Metric(
         "lvskeeper_reset_clients_total",
-        "Connections to failed real servers that `on_server_down` has ended.",
+        "Connections that lvskeeper has ended, because their real server had failed or left.",
         (),
         partial(_number, "reset_clients"),
         Kind.COUNTER,

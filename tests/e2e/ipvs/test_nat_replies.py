@@ -1,11 +1,13 @@
 """Common mistakes with NAT: the replies of the real servers do not pass the director."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support.networks.site_of_clients import BACK, FRONT, OUTSIDE, Service, Site, address
 from support.waiting import wait_until
 
+from lvskeeper.core.ipvs.silence import HANDSHAKE_TIMEOUT
 from lvskeeper.lab.netns import set_sysctls
 from lvskeeper.observe.problem_kinds import ProblemKind
 
@@ -53,3 +55,17 @@ def test_strict_rp_filter_of_the_director_is_named(tmp_path):
         wait_until(is_named, lambda: site.command(DIRECTOR, "status"))
         set_sysctls(director.name, {f"ipv4/conf/{BACK}/rp_filter": "2"})
         wait_until(lambda: site.ask(OUTSIDE, NAT)[0] == SERVER)
+
+
+def test_a_service_with_very_short_answers_is_not_called_silent(tmp_path):
+    with Site(tmp_path, (DIRECTOR,), (SERVER,), [NAT]).running() as site:
+        clients = [address(FRONT, 4, number) for number in (61, 62, 63)]
+        site.hosts[OUTSIDE].ip(*(f"address add {client}/24 dev {FRONT}" for client in clients))
+        end = time.monotonic() + 5 * HANDSHAKE_TIMEOUT
+
+        def ask():
+            assert {site.ask(OUTSIDE, NAT, client)[0] for client in clients} == {SERVER}
+            return time.monotonic() > end
+
+        wait_until(ask, pause=0.5)
+        assert not site.daemons[DIRECTOR].events("real_server_silent")
