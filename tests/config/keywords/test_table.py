@@ -248,6 +248,7 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("sorry_server_lvs_method", "DR", Forwarding(method="DR")),
         ("check_vip", "", True),
         ("slow_start", "60", 60.0),
+        ("drain_timeout", "60", 60.0),
         ("on_server_down", "keep", "keep"),
         ("on_server_down", "reset", 0.0),
         ("on_server_down", "reset 10", 10.0),

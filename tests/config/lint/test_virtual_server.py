@@ -52,15 +52,15 @@ def test_fullnat_does_not_carry_the_files_of_ftp(kind: str, port: int, warns: bo
 
 def test_udp_clients_stay_unless_the_kernel_moves_them() -> None:
     host = MemoryHost([], {})
-    udp = site(protocol="UDP")
+    unmanaged = "global_defs {\nlvs_manage_sysctls no\n}\n"
+    assert found(site(protocol="UDP"), host) == set()
+    udp = unmanaged + site(protocol="UDP")
     assert found(udp, host) == {Code.UDP_STICKS}
-    assert found(site(protocol="UDP", more="ops"), host) == set()
-    assert found(site(protocol="UDP", check=""), host) == set()
-    on = "global_defs {\nipvs_sysctls {\nexpire_nodest_conn 1\n}\n}\n"
-    assert found(on + udp, host) == set()
+    for more in ("ops", "on_server_down keep"):
+        assert found(unmanaged + site(protocol="UDP", more=more), host) == set()
+    assert found(unmanaged + site(protocol="UDP", check=""), host) == set()
     host.sysctls["expire_nodest_conn"] = 1
     assert found(udp, host) == set()
-    assert found(on.replace("1", "0") + udp, host) == {Code.UDP_STICKS}
 
 
 def test_checks_bind_to_an_address_of_the_machine() -> None:

@@ -161,7 +161,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
     (("0.5", "86400"),
      ("2s", "-1", "1e3", "nan", "1.0000001", "86401", "99999", "1_0", "٣"),
      {"global_defs": "vrrp_startup_delay vrrp_director_timeout vrrp_delay_after_boot",
-      "virtual_server": "delay_before_retry warmup",
+      "virtual_server": "delay_before_retry warmup drain_timeout",
       "real_server": "delay_before_retry warmup",
       "TCP_CHECK": "delay_before_retry warmup",
       "HTTP_GET": "delay_before_retry warmup",

@@ -254,7 +254,7 @@ def test_the_conntrack_table_is_raised_and_never_lowered(tmp_path, spec, limit, 
     tree = small_table(tmp_path, limit)
     tree.keeper.apply(spec, MAINLINE, 400_000)
     assert (tree.read(LIMIT), tree.read(BUCKETS)) == sizes
-    assert ProblemKind.CONNTRACK_SMALL not in [it.known_kind for it in tree.keeper.problems()]
+    assert ProblemKind.CONNTRACK_SMALL not in [it.kind for it in tree.keeper.problems()]
 
 
 def test_a_size_that_is_set_later_stays_and_is_a_problem_if_it_is_small(tmp_path) -> None:
@@ -286,7 +286,7 @@ def test_a_small_table_that_may_not_be_raised_is_a_problem_from_the_start(tmp_pa
     tree = small_table(tmp_path)
     tree.keeper.apply(replace(SPEC, manage_sysctls=False), MAINLINE, 400_000)
     assert tree.read(LIMIT) == 8192
-    assert [it.known_kind for it in tree.keeper.problems()] == [ProblemKind.CONNTRACK_SMALL]
+    assert [it.kind for it in tree.keeper.problems()] == [ProblemKind.CONNTRACK_SMALL]
 
 
 def test_what_is_asked_for_is_written_and_read_back(tmp_path: Path) -> None:
