@@ -79,6 +79,8 @@ class Loaded(Struct, frozen=True):
     """The files."""
     ids: tuple[str, ...] = ()
     """The names in conditions such as ``@lb1``."""
+    directives: Sequence[Directive] = ()
+    """The parsed lines of all files."""
 
     @property
     def errors(self) -> tuple[Diagnostic, ...]:
@@ -204,7 +206,7 @@ def build_and_check(
         left = tuple(without_secrets(left))
     return Loaded(
         None if failed else config, left, switched_off, relaxable, built.origin, tree.nodes,
-        tree.sources, tree.ids,
+        tree.sources, tree.ids, tree.directives,
     )  # fmt: skip
 
 

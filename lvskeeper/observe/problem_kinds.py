@@ -562,7 +562,7 @@ class ProblemKind(StrEnum):
         Cost.RISK,
         "Joined directors differ in their files, orders or results of checks.",
         "A fail-over changes how clients are served.",
-        "Give all directors the same file and the same orders, and reload. If a check differs, "
+        "Make the named lines and the orders equal, and reload. If a check differs, "
         "repair the way from that director to the real server. `lvskeeper status --cluster` "
         "compares them.",
         alert="NodesDiffer",

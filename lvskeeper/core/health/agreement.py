@@ -107,6 +107,21 @@ class Agreement:
         )
 
 
+def configurations_of(nodes: Mapping[str, tuple[str, str]]) -> dict[str, str]:
+    """Return a checksum for each node, which is the same for nodes whose configurations agree.
+
+    Each of the *nodes* has the checksum of its text, and the digest of its settings or an empty
+    text. Nodes agree if either is equal: one text may have lines for single nodes, as ``@lb1``.
+    """
+    found = {name: text for name, (text, _) in nodes.items()}
+    first: dict[str, str] = {}
+    for name, (_, settings) in nodes.items():
+        if settings:
+            pair = found[name], found[first.setdefault(settings, name)]
+            found = {node: min(pair) if text in pair else text for node, text in found.items()}
+    return found
+
+
 def _compare(reports: Mapping[str, NodeReport]) -> dict[Server, Views]:
     """Return the differences between the nodes."""
     found: dict[Server, Views] = {}

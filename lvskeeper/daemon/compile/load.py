@@ -39,6 +39,7 @@ lazy from lvskeeper.daemon.compile.local_host import LocalHost, compile_regex
 lazy from lvskeeper.daemon.compile.notify import lifetime_scripts
 lazy from lvskeeper.daemon.compile.read_files import ReadFiles
 lazy from lvskeeper.daemon.compile.router import compile_router
+lazy from lvskeeper.daemon.compile.settings import compile_settings, digest_of
 lazy from lvskeeper.daemon.compile.snmp import compile_snmp
 lazy from lvskeeper.daemon.compile.unsafe_scripts import without_unsafe_scripts
 lazy from lvskeeper.daemon.specs.director_message import DirectorMessage
@@ -137,7 +138,15 @@ def load_file(
                 ),
             )
     result = _with_specs(findings, config, options, own, last)
-    return replace(result, fingerprint=loaded.fingerprint) if result.control.cluster else result
+    if not result.control.cluster:
+        return result
+    settings = compile_settings(loaded.directives)
+    return replace(
+        result,
+        fingerprint=loaded.fingerprint,
+        settings=_encoded(settings),
+        settings_digest=digest_of(settings),
+    )
 
 
 def _with_specs(

@@ -2,19 +2,22 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from typing import Final, final
 
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.core.health.agreement import Agreement
+from lvskeeper.core.health.agreement import Agreement, NodeReport
+from lvskeeper.core.health.settings import SharedSettings, differing_lines
 from lvskeeper.daemon.control.node_changes import (
     lacks_orders,
     later_orders,
     message_of,
     reports_of,
     summary_of,
+    to_compare,
     view_of,
 )
 from lvskeeper.daemon.control.node_client import NodeClient
@@ -22,6 +25,7 @@ from lvskeeper.daemon.control.node_credentials import NodeCredentials, expiry_pr
 from lvskeeper.daemon.control.node_listener import open_listener, serve_nodes
 from lvskeeper.daemon.ipc.requests import (
     GetNode,
+    GetSettings,
     MastersChanged,
     MergeDenials,
     MergeOverrides,
@@ -75,6 +79,10 @@ class Cluster:
         self._report_problem = report
         self._send = send
         self._agreement = Agreement()
+        self._lines = ""
+        """Where the configurations differed when they last did."""
+        self._compared: dict[str, str] = {}
+        """The nodes that have these lines, with the checksums of their files."""
         self._masters: dict[str, tuple[str, ...]] = {}
         """The instances that were reported to have several masters."""
         self._last: ClusterSummary | None = None
@@ -138,7 +146,8 @@ class Cluster:
     def _listen(self) -> None:
         if self._serving is None or self._serving.done():
             listener = open_listener(self._spec)
-            work = serve_nodes(listener, self._credentials, self.report, self._fetch)
+            settings = partial(self._own, GetSettings())
+            work = serve_nodes(listener, self._credentials, self.report, settings, self._fetch)
             self._serving = asyncio.create_task(work)
 
     async def _retry_silent_nodes(self) -> None:
@@ -158,11 +167,11 @@ class Cluster:
             self._report.done() and now - self._reported > REPORT_CACHE_TIMEOUT
         ):
             self._reported = now
-            self._report = asyncio.create_task(self._own())
+            self._report = asyncio.create_task(self._own(GetNode()))
         return await asyncio.shield(self._report)
 
-    async def _own(self) -> bytes:
-        reply = await self._query(GetNode(), OWN_STATE_TIMEOUT, "")
+    async def _own(self, question: GetNode | GetSettings) -> bytes:
+        reply = await self._query(question, OWN_STATE_TIMEOUT, "")
         if reply.problem is not None:
             raise RequestError(reply.problem.code, reply.problem.message, reply.problem.hint)
         return bytes(reply.body)
@@ -244,15 +253,19 @@ class Cluster:
 
     def _differences(self) -> tuple[DifferenceView, ...]:
         now = asyncio.get_running_loop().time()
-        return tuple(view_of(difference, now) for difference in self._agreement.lasting)
+        return tuple(
+            view_of(difference, now, self._lines) for difference in self._agreement.lasting
+        )
 
     async def _compare(self) -> None:
         """Ask all nodes, and report differences that have lasted or ended."""
         began = asyncio.get_running_loop().time()
         view = await self.view()
+        reports = reports_of(view)
+        await self._find_lines(view, reports)
         now = asyncio.get_running_loop().time()
-        for change in self._agreement.update(now, reports_of(view)):
-            await self._send(message_of(change, now))
+        for change in self._agreement.update(now, reports):
+            await self._send(message_of(change, now, self._lines))
         before, self._masters = self._masters, {
             found.instance: found.nodes for found in view.two_masters()
         }  # fmt: skip
@@ -261,11 +274,30 @@ class Cluster:
                 await self._send(MastersChanged(name, self._masters.get(name, ())))
         await self._send(OrdersCompared(began if await self._catch_up(view) else None))
 
+    async def _find_lines(self, view: ClusterView, reports: Mapping[str, NodeReport]) -> None:
+        """Fetch the settings of nodes that differ, once for each change of their files."""
+        chosen = to_compare(view, reports)
+        if chosen == self._compared or len({r.configuration for r in reports.values()}) <= 1:
+            return
+        nodes = [node for node in self._spec.nodes if node.name in chosen and len(chosen) > 1]
+        answers = await asyncio.gather(*map(self._settings, nodes))
+        found = {node.name: got for node, got in zip(nodes, answers, strict=True) if got}
+        self._lines = differing_lines(found)
+        self._compared = chosen if all(answers) else {}
+
+    async def _settings(self, node: NodeSpec) -> SharedSettings | None:
+        if node.name != self._spec.own:
+            return await self._client.settings(node)
+        try:
+            return msgspec.json.decode(await self._own(GetSettings()), type=SharedSettings)
+        except RequestError:
+            return None
+
     async def _answer(self, node: NodeSpec) -> NodeAnswer:
         if node.name != self._spec.own:
             return await self._client.query(node)
         try:
-            return NodeAnswer(*node, msgspec.json.decode(await self._own(), type=NodeView))
+            return NodeAnswer(*node, msgspec.json.decode(await self._own(GetNode()), type=NodeView))
         except RequestError as error:
             return NodeAnswer(*node, None, error.problem.message)
 

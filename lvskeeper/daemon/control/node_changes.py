@@ -1,9 +1,15 @@
 """Events and texts for differences between the nodes of a cluster."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from lvskeeper.core.health.agreement import Change, Difference, NodeReport, Server
+from lvskeeper.core.health.agreement import (
+    Change,
+    Difference,
+    NodeReport,
+    Server,
+    configurations_of,
+)
 from lvskeeper.daemon.ipc.requests import MastersChanged, NodesChanged
 from lvskeeper.observe.events import cluster as events
 from lvskeeper.observe.events.event import Event
@@ -25,6 +31,10 @@ SHOWN: Final = 3
 def reports_of(view: ClusterView) -> dict[str, NodeReport]:
     """Return the configuration and the real servers' health of each node that answered."""
     found = {}
+    views = {node.name: node.view for node in view.nodes if node.view}
+    configurations = configurations_of(
+        {name: (node.configuration, node.settings) for name, node in views.items()}
+    )
     for node in view.nodes:
         if node.view is not None and node.view.director is not None:
             services = node.view.director.virtual_servers
@@ -38,8 +48,19 @@ def reports_of(view: ClusterView) -> dict[str, NodeReport]:
                 for server, up in service.servers.items()
                 if out.isdisjoint({(name, server), (name, "")})
             }
-            found[node.name] = NodeReport(node.view.configuration, servers)
+            found[node.name] = NodeReport(configurations[node.name], servers)
     return found
+
+
+def to_compare(view: ClusterView, reports: Mapping[str, NodeReport]) -> dict[str, str]:
+    """Return a node of each configuration that can list its settings, with its checksum."""
+    chosen: dict[str, tuple[str, str]] = {}
+    for node in sorted(view.nodes, key=lambda node: node.name != view.own):
+        if node.view and node.view.settings and node.name in reports:
+            chosen.setdefault(
+                reports[node.name].configuration, (node.name, node.view.configuration)
+            )
+    return dict(sorted(chosen.values()))
 
 
 def summary_of(view: ClusterView) -> ClusterSummary:
@@ -54,7 +75,14 @@ def summary_of(view: ClusterView) -> ClusterSummary:
             if shared and node.view.instances is not None and node.name != view.own:
                 instances = {name: at[node.name] for name, at in shared.items() if node.name in at}
             nodes.append(
-                NodeSummary(node.name, node.view.version, node.view.configuration, held, instances)
+                NodeSummary(
+                    node.name,
+                    node.view.version,
+                    node.view.configuration,
+                    held,
+                    instances,
+                    node.view.settings,
+                )
             )
     return ClusterSummary(
         answers={node.name: node.view is not None for node in view.nodes if node.name != view.own},
@@ -83,13 +111,14 @@ def lacks_orders(director: DirectorHealth, orders: Iterable[SharedOrder]) -> boo
     )
 
 
-def view_of(difference: Difference, now: float) -> DifferenceView:
-    """Return *difference* for operators."""
+def view_of(difference: Difference, now: float, lines: str) -> DifferenceView:
+    """Return *difference* for operators; *lines* is where the configurations differ."""
     return DifferenceView(
         servers=len(difference.servers),
         names=_names(difference.servers),
         nodes=dict(difference.views),
         for_seconds=max(0.0, now - difference.since),
+        lines="" if difference.servers else lines,
     )
 
 
@@ -100,9 +129,9 @@ def _names(servers: Sequence[Server]) -> str:
     return f"{shown} and {more} more" if more > 0 else shown
 
 
-def message_of(change: Change, now: float) -> NodesChanged:
+def message_of(change: Change, now: float, lines: str) -> NodesChanged:
     """Return *change* for the supervisor."""
-    return NodesChanged(change.began, view_of(change.difference, now))
+    return NodesChanged(change.began, view_of(change.difference, now, lines))
 
 
 def event_of(change: NodesChanged | MastersChanged) -> Event:
@@ -125,4 +154,4 @@ def _of_difference(change: NodesChanged) -> Event:
     if not change.began:
         return events.NodeConfigurationAgrees(lasted)
     nodes = "; ".join(f"{value}: {', '.join(names)}" for value, names in difference.nodes.items())
-    return events.NodeConfigurationDiffers(nodes)
+    return events.NodeConfigurationDiffers(nodes, difference.lines)

@@ -10,8 +10,9 @@ from urllib.parse import quote
 import aiohttp
 import msgspec
 
+from lvskeeper.core.health.settings import SharedSettings
 from lvskeeper.daemon.control.node_credentials import NodeCredentials
-from lvskeeper.daemon.control.node_listener import FETCH_PATH, PATH
+from lvskeeper.daemon.control.node_listener import FETCH_PATH, PATH, SETTINGS_PATH
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.observe.views.nodes import NodeAnswer, NodeView
@@ -57,6 +58,14 @@ class NodeClient:
             view = None
             problem = f"its answer is not understood, perhaps because of its version: {error}"
         return NodeAnswer(*node, view, problem)
+
+    async def settings(self, node: NodeSpec) -> SharedSettings | None:
+        """Return the settings of *node*; ``None`` if it does not send them."""
+        body, _ = await self._send(node, "GET", SETTINGS_PATH)
+        try:
+            return msgspec.json.decode(body, type=SharedSettings)
+        except msgspec.DecodeError:
+            return None
 
     async def make_fetch(self, node: NodeSpec) -> str:
         """Make *node* fetch the state of this node; return why that failed, or an empty text."""

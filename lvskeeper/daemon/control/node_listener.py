@@ -7,6 +7,7 @@ present its certificate during that fetch.
 import hmac
 import socket
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 from aiohttp import web
@@ -18,6 +19,7 @@ from lvskeeper.daemon.specs.cluster import ClusterSpec
 from lvskeeper.errors import ExitStatus, OperatorError
 
 PATH: Final = "/v1/node"
+SETTINGS_PATH: Final = "/v1/settings"
 FETCH_PATH: Final = "/v1/fetch"
 MAX_CONNECTIONS: Final = 32
 """Connections at the same time: two for each other node of a large cluster."""
@@ -50,7 +52,11 @@ def open_listener(spec: ClusterSpec) -> socket.socket:
 
 
 async def serve_nodes(
-    listener: socket.socket, credentials: NodeCredentials, report: Report, fetch: Fetch
+    listener: socket.socket,
+    credentials: NodeCredentials,
+    report: Report,
+    settings: Report,
+    fetch: Fetch,
 ) -> None:
     """Answer other nodes on *listener* forever."""
 
@@ -65,9 +71,9 @@ async def serve_nodes(
         except web.HTTPException as error:
             return _answer(error.status)
 
-    async def answer(_request: web.Request) -> web.Response:
+    async def answer(source: Report, _request: web.Request) -> web.Response:
         try:
-            return _answer(200, await report())
+            return _answer(200, await source())
         except RequestError:
             return _answer(503)
 
@@ -79,7 +85,8 @@ async def serve_nodes(
         return _answer(200)
 
     app = web.Application(client_max_size=0, middlewares=[admit])
-    app.router.add_get(PATH, answer, allow_head=False)
+    app.router.add_get(PATH, partial(answer, report), allow_head=False)
+    app.router.add_get(SETTINGS_PATH, partial(answer, settings), allow_head=False)
     app.router.add_post(FETCH_PATH, fetch_now)
     server = BoundedHttpServer(MAX_CONNECTIONS)
     await server.serve(listener, app, tls=lambda: credentials.current.server)

@@ -233,6 +233,9 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     virtual_servers: int = 0
     fingerprint: str = ""
     """Equal for equal files; empty without a cluster, whose nodes compare it."""
+    settings: msgspec.Raw = msgspec.Raw(b"{}")
+    """The encoded ``SharedSettings``, which the nodes of a cluster compare if their files differ."""
+    settings_digest: str = ""
     dumps: dict[str, str] = {}
     """The files of the dumps in keepalived's format, by their usual names."""
     dump_mode: int = DUMP_MODE

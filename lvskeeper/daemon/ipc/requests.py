@@ -202,6 +202,11 @@ class GetFiles(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True
     """Supervisor: the files of the running configuration."""
 
 
+@final
+class GetSettings(msgspec.Struct, frozen=True, tag=True, forbid_unknown_fields=True):
+    """Supervisor: the settings of the running configuration, for the other nodes."""
+
+
 type RoleQuestion = (
     GetSnapshot
     | Examine
@@ -221,7 +226,14 @@ type RoleQuestion = (
 )
 """Requests that a role handles."""
 type Question = (
-    RoleQuestion | GetProblems | ReadEvents | WriteRecording | Reload | Confirm | GetFiles
+    RoleQuestion
+    | GetProblems
+    | ReadEvents
+    | WriteRecording
+    | Reload
+    | Confirm
+    | GetFiles
+    | GetSettings
 )
 """Requests that the supervisor handles, with the help of its roles."""
 

@@ -26,6 +26,7 @@ from lvskeeper.daemon.ipc.requests import (
     GetReadiness,
     GetRecording,
     GetServed,
+    GetSettings,
     GetSnapshot,
     ListOverrides,
     MergeDenials,
@@ -88,6 +89,7 @@ class _Node(msgspec.Struct, frozen=True):
     director: msgspec.Raw
     problem: str
     instances: msgspec.Raw
+    settings: str
 
 
 @final
@@ -137,7 +139,7 @@ class RequestHandler:
         """Return the response to a request of the control socket."""
         try:
             match request.question:
-                case GetSnapshot() | GetProblems() | GetNode() | GetFiles():
+                case GetSnapshot() | GetProblems() | GetNode() | GetFiles() | GetSettings():
                     return await self._state(request.number, request.question)
                 case ListOverrides() | Override() | Deny() | MergeDenials() | MergeOverrides():
                     director, limit = self._role_manager.director, ORDER_TIMEOUT
@@ -256,11 +258,13 @@ class RequestHandler:
         return await slot.role.query(question, given, by, longest=longest)
 
     async def _state(
-        self, number: int, question: GetSnapshot | GetProblems | GetNode | GetFiles
+        self, number: int, question: GetSnapshot | GetProblems | GetNode | GetFiles | GetSettings
     ) -> Response:
+        running = self._reloads.running
         match question:
+            case GetSettings():
+                return Response(number, running.settings if running else msgspec.Raw(b"{}"))
             case GetFiles():
-                running = self._reloads.running
                 return Response(number, running.files if running else msgspec.Raw(b"{}"))
             case GetNode():
                 return await self._node(number)
@@ -302,6 +306,7 @@ class RequestHandler:
             NOTHING if isinstance(director, Problem) else director,
             director.text if isinstance(director, Problem) else "",
             NOTHING if isinstance(instances, Problem) else instances,
+            running.settings_digest if running else "",
         )
         return Response(number, msgspec.Raw(msgspec.json.encode(view)))
 

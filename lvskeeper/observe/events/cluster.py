@@ -36,17 +36,18 @@ class NodeHealthAgrees(Event, frozen=True):
 
 @final
 class NodeConfigurationDiffers(Event, frozen=True):
-    """For two minutes, the nodes of the cluster have had different configuration files."""
+    """For two minutes, the nodes of the cluster have had different settings in their files."""
 
     NAME: ClassVar = "node_configuration_differs"
     LEVEL: ClassVar = Level.WARNING
     PROBLEMS: ClassVar = (Kind.NODES_DIFFER,)
     nodes: Annotated[str, "the nodes with each configuration"]
+    lines: Annotated[str, "the first lines that differ on each node, if these are known"] = ""
 
 
 @final
 class NodeConfigurationAgrees(Event, frozen=True):
-    """All nodes of the cluster have the same configuration file again, or one of them has left."""
+    """All nodes of the cluster have the same settings again, or one of them has left."""
 
     NAME: ClassVar = "node_configuration_agrees"
     LEVEL: ClassVar = Level.NOTICE

@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
+from lvskeeper.core.health.agreement import configurations_of
 from lvskeeper.observe.status.text_table import count, format_age, in_words, render_table
 from lvskeeper.observe.views.nodes import (
     ClusterSummary,
@@ -77,7 +78,8 @@ def node_text(node: NodeSummary) -> str:
 def difference_lines(cluster: ClusterSummary) -> Iterator[str]:
     """Yield current differences of files and orders; files are a problem only if that persists."""
     reported = any(not difference.servers for difference in cluster.differences)
-    if not reported and len({node.configuration for node in cluster.nodes}) > 1:
+    nodes = {node.name: (node.configuration, node.settings) for node in cluster.nodes}
+    if not reported and len({*configurations_of(nodes).values()}) > 1:
         files = ", ".join(f"{node.configuration} on {node.name}" for node in cluster.nodes)
         yield f"note: the directors' files differ, which may be intended (checksums {files})"
     yield from order_lines(cluster.orders, MAX_ORDERS)
@@ -99,7 +101,8 @@ def _by_value(nodes: Mapping[str, Sequence[str]]) -> str:
 def describe(difference: DifferenceView) -> str:
     """Return a difference between nodes as a sentence."""
     what = difference.names or "the configurations differ"
-    return f"{what}: {_by_value(difference.nodes)}, for {format_age(difference.for_seconds)}"
+    where = difference.lines or _by_value(difference.nodes)
+    return f"{what}: {where}, for {format_age(difference.for_seconds)}"
 
 
 def _node_row(node: NodeAnswer, own: str) -> Sequence[str]:

@@ -127,6 +127,8 @@ class NodeView(msgspec.Struct, frozen=True):
     """Why the IPVS process did not respond."""
     instances: tuple[NodeInstance, ...] | None = None
     """``None`` if it has no VRRP, or its router did not respond."""
+    settings: str = ""
+    """Digest of the settings that all nodes must share; 1.0.0 reports none."""
 
 
 @final
@@ -150,6 +152,8 @@ class DifferenceView(msgspec.Struct, frozen=True):
     nodes: dict[str, tuple[str, ...]]
     """Nodes by their state of the servers, ``up`` or ``down``, or by their configuration."""
     for_seconds: float
+    lines: str = ""
+    """The first lines in which their configurations differ, if these are known."""
 
 
 @final
@@ -163,6 +167,8 @@ class NodeSummary(msgspec.Struct, frozen=True):
     """Number of orders in force; ``None`` if its IPVS process did not respond."""
     instances: dict[str, NodeInstance] | None = None
     """Its instances by their names on the node that has asked; ``None`` if it reports none."""
+    settings: str = ""
+    """As in ``NodeView``."""
 
 
 @final

@@ -71,8 +71,8 @@ SHOWN: Final = {
     "BfdSessionView": "name neighbour source interface purpose multihop state for_seconds reason "
     "flaps interval detection multiplier remote_state age received",
     "ClusterSummary": "answers differences own nodes orders two_masters",
-    "DifferenceView": "servers names nodes for_seconds",
-    "NodeSummary": "name version configuration orders instances",
+    "DifferenceView": "servers names nodes for_seconds lines",
+    "NodeSummary": "name version configuration orders instances settings",
     "NodeInstance": "name number state priority for_seconds faults handed_over failures waits "
     "addresses lacks is_replica second_primary_for",
     "OrderDifference": "virtual_server real_server nodes",

@@ -1,11 +1,14 @@
 """What nodes of a cluster see differently, and for how long."""
 
+import pytest
+
 from lvskeeper.core.health.agreement import (
     DIFFERENCE_DELAY,
     SILENT_NODE_TIMEOUT,
     Agreement,
     Change,
     NodeReport,
+    configurations_of,
 )
 
 WEB, MAIL = ("web", "rs1"), ("mail", "rs1")
@@ -93,3 +96,19 @@ def test_a_difference_goes_on_while_a_node_is_silent_for_a_while() -> None:
     assert [one.began for one in nodes.update(DIFFERENCE_DELAY + SILENT_NODE_TIMEOUT, alone)] == [
         False
     ]
+
+
+@pytest.mark.parametrize(
+    ("nodes", "expected"),
+    [
+        ([("a", "s"), ("b", "s")], "aa"),
+        ([("a", "s"), ("a", "t")], "aa"),
+        ([("a", "s"), ("b", "t")], "ab"),
+        ([("a", "s"), ("a", "")], "aa"),
+        ([("a", ""), ("b", "")], "ab"),
+        ([("b", ""), ("c", "t"), ("b", "s"), ("a", "s")], "acaa"),
+    ],
+)
+def test_nodes_agree_by_their_text_or_by_their_settings(nodes, expected) -> None:
+    found = configurations_of({f"lb{number}": node for number, node in enumerate(nodes)})
+    assert "".join(found.values()) == expected

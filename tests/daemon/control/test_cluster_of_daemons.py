@@ -16,9 +16,11 @@ from support.traffic.http_servers import free_port
 from support.waiting import LIMIT, until
 
 from lvskeeper.cli.main import main
+from lvskeeper.core.health.settings import SharedSettings
+from lvskeeper.daemon.compile.load import load_file
 from lvskeeper.daemon.control.cluster import Cluster
 from lvskeeper.daemon.ipc.channel import Applied, Apply, Heartbeat, Stop, Stopped, encode
-from lvskeeper.daemon.ipc.requests import GetNode, Request, Response
+from lvskeeper.daemon.ipc.requests import Examine, Examined, GetNode, Request, Response
 from lvskeeper.daemon.supervisor.supervisor import Settings
 from lvskeeper.observe.events.cluster import NodeConfigurationDiffers, NodeHealthDiffers
 from lvskeeper.observe.views.director import IpvsProcessView
@@ -36,6 +38,10 @@ def director(sock: socket.socket) -> int:
         match message:
             case Apply(generation=generation):
                 sock.sendall(encode(Applied(generation, 3, 0, 1, 1)))
+            case Request(number=number, question=Examine()):
+                view = msgspec.Raw(msgspec.json.encode(IpvsProcessView(time.monotonic())))
+                body = msgspec.Raw(msgspec.json.encode(Examined((), view)))
+                sock.sendall(encode(Response(number, body)))
             case Request(number=number, question=question):
                 own = health(rs1=True, rs2=False)
                 view = own if isinstance(question, GetNode) else IpvsProcessView(time.monotonic())
@@ -142,6 +148,49 @@ async def test_a_lasting_difference_is_an_event_a_metric_and_a_line_of_status(
             await daemon.until("node_health_agrees")
             await daemon.until("node_configuration_agrees")
             assert len(daemon.named("node_health_differs")) == 1
+    finally:
+        beside.cancel()
+        await asyncio.wait({beside})
+
+
+async def test_only_other_settings_are_a_difference_and_status_names_their_lines(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("lvskeeper.core.health.agreement.DIFFERENCE_DELAY", 0.0)
+    monkeypatch.setattr("lvskeeper.daemon.control.cluster.COMPARE_INTERVAL", 0.05)
+    make_files(tmp_path, OWN, "two")
+    port, theirs, supervisor = free_port(), tmp_path / "two.conf", Supervisor()
+    text = text_of(tmp_path, port)
+
+    def give_two(defs: str) -> None:
+        theirs.write_text(f"global_defs {{\n{defs}\n}}\n{text}")
+        loaded = load_file(str(theirs))
+        view = state(loaded.fingerprint, health(rs1=True, rs2=False))
+        supervisor.view = msgspec.structs.replace(view, settings=loaded.settings_digest)
+        supervisor.settings = msgspec.json.decode(loaded.settings, type=SharedSettings)
+
+    async def status() -> str:
+        await asyncio.to_thread(main, ["status", "--run-dir", str(tmp_path)])
+        return capsys.readouterr().out
+
+    give_two("router_id two\nnotify_timeout 7")
+    spec = spec_of(tmp_path, "two", port, OWN, "two")
+    other = Cluster(spec, supervisor.query, supervisor.report, supervisor.send)
+    beside = asyncio.create_task(other.run())
+    try:
+        async with running(tmp_path, text, director) as daemon:
+            lines = f"only on two: {theirs}:3 (notify_timeout)"
+            assert (await daemon.until("node_configuration_differs")).lines == lines
+            assert f"PROBLEM: the configurations differ: {lines}, for" in await status()
+            await until(
+                lambda: (seen := other.summary()) and [d.lines for d in seen.differences] == [lines]
+            )
+            fetched, asked = supervisor.asked_for_settings, supervisor.asked
+            await until(lambda: supervisor.asked > asked + 5)
+            assert supervisor.asked_for_settings == fetched, "not again for the same files"
+            give_two("router_id two")
+            await daemon.until("node_configuration_agrees")
+            assert "files differ" not in await status()
     finally:
         beside.cancel()
         await asyncio.wait({beside})

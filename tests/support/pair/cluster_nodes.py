@@ -5,7 +5,8 @@ from pathlib import Path
 
 import msgspec
 
-from lvskeeper.daemon.ipc.requests import NodesChanged, Question, Response
+from lvskeeper.core.health.settings import SharedSettings
+from lvskeeper.daemon.ipc.requests import GetSettings, NodesChanged, Question, Response
 from lvskeeper.daemon.specs.cluster import ClusterSpec, NodeSpec
 from lvskeeper.observe.views.nodes import DirectorHealth, NodeView, ServiceHealth
 
@@ -89,11 +90,16 @@ class Supervisor:
 
     def __init__(self, view: NodeView | None = None) -> None:
         self.view = view or state()
+        self.settings = SharedSettings()
         self.asked = 0
+        self.asked_for_settings = 0
         self.problems: list[str] = []
         self.changes: list[NodesChanged] = []
 
-    async def query(self, _question: Question, _limit: float, _by: str) -> Response:
+    async def query(self, question: Question, _limit: float, _by: str) -> Response:
+        if isinstance(question, GetSettings):
+            self.asked_for_settings += 1
+            return Response(1, msgspec.Raw(msgspec.json.encode(self.settings)))
         self.asked += 1
         return Response(1, msgspec.Raw(msgspec.json.encode(self.view)))
 
