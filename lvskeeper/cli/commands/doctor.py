@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
-lazy from collections.abc import Iterator
+lazy from collections.abc import Iterable, Iterator
 
 lazy import msgspec
 
@@ -21,7 +21,7 @@ lazy from lvskeeper.config.diagnostics.codes import Code
 lazy from lvskeeper.daemon.compile.load import load_file
 lazy from lvskeeper.daemon.compile.local_host import LocalHost
 lazy from lvskeeper.daemon.compile.service import Service
-lazy from lvskeeper.daemon.ipc.channel import Loaded
+lazy from lvskeeper.daemon.ipc.channel import FileDiagnostic, Loaded
 lazy from lvskeeper.daemon.ipc.requests import NOTHING
 lazy from lvskeeper.daemon.router.addresses.following_lips import find_lips
 lazy from lvskeeper.daemon.specs.bfd import BfdSpec
@@ -140,8 +140,7 @@ def _needs(
         return [(Needs(), None)]
     read = partial(load_file, str(args.file), load_options(args))
     loaded = read(host=host)
-    diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
-    errors, hints, of_file = diagnostics[: len(loaded.errors)], loaded.hints, (*_of_file(loaded),)
+    diagnostics, of_file = loaded.diagnostics, (*_of_file(loaded),)
     if loaded.errors:
         loaded = read()  # without the host: later checks find what this machine lacks
     if loaded.errors:
@@ -173,13 +172,17 @@ def _needs(
     tracked = (script for part, _ in ((needs, None), *apart) for script in part.scripts)
     service = host.service
     of_service = {service.command_problem(script.argv) for script in tracked} if service else set()
-    warnings = _with_code(diagnostics[len(errors) :], Code.SCRIPT)
+    of_service.discard("")
+    errors = [found for found in diagnostics if found.is_error]
+    warnings = [
+        found for found in diagnostics if not (found.is_error or found.reason in of_service)
+    ]
 
     needs = replace(
         needs,
         cluster=loaded.control.cluster,
         own_packets=own_packets,
-        hints=hints,
+        hints={found.text: found.hint for found in diagnostics},
         of_file=of_file,
         web=loaded.control.web,
         snmp_socket=snmp.socket if snmp else "",
@@ -188,32 +191,32 @@ def _needs(
         unreadable=_with_code(errors, Code.UNREADABLE, Code.ADDRESS_LIST, Code.INCLUDE_MISSING)
         + _with_code(diagnostics, Code.CERTIFICATE),
         unstartable=_with_code(errors, Code.SCRIPT),
-        other_scripts=tuple(
-            warning for warning in warnings if not any(why in warning for why in of_service - {""})
-        ),
+        other_scripts=_with_code(warnings, Code.SCRIPT),
     )
     return [(needs, None), *apart]
 
 
 def _of_file(loaded: Loaded) -> Iterator[Finding]:
     """Yield what ``check`` has found, unless another finding has it."""
-    diagnostics = list(zip(loaded.codes, (*loaded.errors, *loaded.warnings), strict=True))
-    of_machine = _with_code(diagnostics, Code.INTERFACE_KIND, Code.NO_SOURCE, Code.NO_GROUP)
-    for text in of_machine:
-        yield (problem if text in loaded.errors else warning)(
-            "files", text, f"({loaded.hints[text]})"
-        )
-    for found in loaded.mistakes:
-        yield warning("files", found.text, f"({found.remedy})").about(found.kind, found.subject)
+    of_machine = Code.INTERFACE_KIND, Code.NO_SOURCE, Code.NO_GROUP
+    numbers = {code.number for code in of_machine}
+    for found in loaded.diagnostics:
+        if found.code in numbers:
+            yield (problem if found.is_error else warning)("files", found.text, f"({found.hint})")
+    for mistake in loaded.mistakes:
+        finding = warning("files", mistake.text, f"({mistake.remedy})")
+        yield finding.about(mistake.kind, mistake.subject)
     codes = Code.WEAK_FILE, Code.KERNEL_REFUSES, Code.CERTIFICATE, Code.SCRIPT, Code.VIP_ABSENT
-    shown = {*of_machine, *_with_code(diagnostics, *codes)}
-    yield from (note("files", text) for text in loaded.other_warnings if text not in shown)
+    numbers |= {code.number for code in codes}
+    yield from (
+        note("files", found.text) for found in loaded.other_warnings if found.code not in numbers
+    )
 
 
-def _with_code(diagnostics: list[tuple[str, str]], *codes: Code) -> tuple[str, ...]:
-    """Return the texts of the *diagnostics*, pairs of code and text, that have one of *codes*."""
+def _with_code(diagnostics: Iterable[FileDiagnostic], *codes: Code) -> tuple[str, ...]:
+    """Return the texts of the *diagnostics* that have one of *codes*."""
     numbers = {code.number for code in codes}
-    return tuple(text for number, text in diagnostics if number in numbers)
+    return tuple(found.text for found in diagnostics if found.code in numbers)
 
 
 def _exists(file: Path) -> bool:

@@ -144,9 +144,8 @@ def _load(
         sys.stderr.write(loaded.report)
         return None
     if host is not None:
-        refusals += (
-            warning for warning in loaded.warnings if f"[{Code.KERNEL_REFUSES.number}]" in warning
-        )
+        code = Code.KERNEL_REFUSES.number
+        refusals += (found.text for found in loaded.diagnostics if found.code == code)
     router = None
     if loaded.router != NOTHING:
         router = msgspec.json.decode(loaded.router, type=RouterSpec)

@@ -47,6 +47,8 @@ class Diagnostic(Struct, frozen=True):
     """Whether the file makes it certain that clients or a fail-over suffer, so it is a problem."""
     relaxed: bool = False
     """Whether it would be an error without ``--compat``."""
+    reason: str = ""
+    """For a warning about a script: what the machine has against it, without the consequence."""
 
     def __str__(self) -> str:
         return f"{self.span}: {self.severity.value}: {self.message} [{self.code.number}]"
@@ -65,13 +67,20 @@ def error(
 
 def warning(
     code: Code, span: Span, message: str, hint: str = "", *, blocks_switch: bool = False,
-    harms: bool = False,
+    harms: bool = False, reason: str = "",
 ) -> Diagnostic:  # fmt: skip
     """Return a diagnostic that does not reject the configuration."""
     text = _short(message, MAX_MESSAGE)
     hint = hint or code.hint
     return Diagnostic(
-        Severity.WARNING, code, span, text, hint, blocks_switch=blocks_switch, harms=harms
+        Severity.WARNING,
+        code,
+        span,
+        text,
+        hint,
+        blocks_switch=blocks_switch,
+        harms=harms,
+        reason=reason,
     )
 
 

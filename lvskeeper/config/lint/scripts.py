@@ -98,7 +98,7 @@ def _starts(
             seen.add(argv[0])
             why, hint = risk
             hint = hint or "Install it where the service can run it and only root can change it."
-            yield warning(Code.SCRIPT, script.at.span(1), why, hint)
+            yield warning(Code.SCRIPT, script.at.span(1), why, hint, reason=why)
 
 
 def _unstartable(script: Script, problem: Unstartable, result: _Result) -> Diagnostic:
@@ -116,6 +116,7 @@ def _unstartable(script: Script, problem: Unstartable, result: _Result) -> Diagn
         problem.hint,
         blocks_switch=differs,
         harms=result is _Result.UNTRACKED,
+        reason=problem.reason,
     )
 
 

@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.daemon.ipc.channel import DUMP_MODE, HEAD, Loaded, LoadFile, encode
+from lvskeeper.daemon.ipc.channel import DUMP_MODE, HEAD, FileDiagnostic, Loaded, LoadFile, encode
 from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
 from lvskeeper.daemon.specs.common import Namespaces
 from lvskeeper.daemon.specs.load_options import DEFAULT_OPTIONS, LoadOptions
@@ -25,7 +25,7 @@ from lvskeeper.observe.problems.daemon import of_mistake
 from lvskeeper.units import parse_address
 lazy from lvskeeper.config.builder.compat import HINT
 lazy from lvskeeper.config.diagnostics.codes import Code
-lazy from lvskeeper.config.diagnostics.diagnostic import Severity, render_text
+lazy from lvskeeper.config.diagnostics.diagnostic import Diagnostic, Severity, render_text
 lazy from lvskeeper.config.every_node import load_for_every_node
 lazy from lvskeeper.config.load import Loaded as ConfigLoaded
 lazy from lvskeeper.config.load import load, unless_all_go
@@ -45,8 +45,6 @@ lazy from lvskeeper.daemon.compile.unsafe_scripts import without_unsafe_scripts
 lazy from lvskeeper.daemon.specs.director_message import DirectorMessage
 lazy from lvskeeper.kernel.system.config_files import LocalFiles, local_surroundings
 
-MAX_WARNINGS: Final = 3
-"""Warnings about the file that ``status`` and ``doctor`` repeat."""
 MAX_REQUEST_SIZE: Final = 256
 """Bytes. A request to the loader is a small message."""
 
@@ -102,21 +100,11 @@ def load_file(
     ]
     if loaded.relaxable:
         report.append(f"{path}: note: {HINT}")
-    others = [str(found) for found in loaded.warnings if not found.harms]
     findings = Loaded(
         spec=NOTHING,
-        errors=tuple(map(str, loaded.errors)),
-        warnings=tuple(map(str, loaded.warnings)),
+        diagnostics=tuple(map(_for_supervisor, (*loaded.errors, *loaded.warnings))),
         report="".join(f"{part}\n" for part in report),
-        codes=tuple(found.code.number for found in (*loaded.errors, *loaded.warnings)),
-        hints={str(found): found.hint for found in (*loaded.errors, *loaded.warnings)},
         note=HINT if loaded.relaxable else "",
-        mistakes=tuple(
-            of_mistake(found.code.number, f"{found.span}: {found.message}", found.hint)
-            for found in loaded.warnings
-            if found.harms
-        ),
-        other_warnings=tuple(others[:MAX_WARNINGS]),
     )
     if loaded.config is None:
         return findings
@@ -127,16 +115,13 @@ def load_file(
         if host is None:
             # The lint has not looked at this machine. The log shows only the first warning.
             code = Code.SCRIPT.number
-            added = (f"{path}: warning: {reason} [{code}]" for reason in reasons)
-            findings = replace(
-                findings,
-                warnings=(*added, *findings.warnings),
-                codes=(code,) * len(reasons) + findings.codes,
-                mistakes=(
-                    *(of_mistake(code, why) for why in reasons),
-                    *findings.mistakes,
-                ),
+            added = (
+                FileDiagnostic(
+                    f"{path}: warning: {why} [{code}]", False, code, mistake=of_mistake(code, why)
+                )
+                for why in reasons
             )
+            findings = replace(findings, diagnostics=(*added, *findings.diagnostics))
     result = _with_specs(findings, config, options, own, last)
     if not result.control.cluster:
         return result
@@ -147,6 +132,13 @@ def load_file(
         settings=_encoded(settings),
         settings_digest=digest_of(settings),
     )
+
+
+def _for_supervisor(found: Diagnostic) -> FileDiagnostic:
+    code, is_error = found.code.number, found.severity is Severity.ERROR
+    harms = found.harms and not is_error
+    mistake = of_mistake(code, f"{found.span}: {found.message}", found.hint) if harms else None
+    return FileDiagnostic(str(found), is_error, code, found.hint, found.reason, mistake)
 
 
 def _with_specs(

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import struct
+from itertools import islice
 from typing import Final, final
 lazy from collections.abc import Callable
 
@@ -19,6 +20,9 @@ from lvskeeper.observe.problem import Problem
 
 MAX_MESSAGE: Final = 256 * 1024 * 1024
 """Largest message in bytes; 100,000 real servers that all differ need about a tenth."""
+
+MAX_WARNINGS: Final = 3
+"""Warnings about the file that ``status`` and ``doctor`` repeat."""
 
 DUMP_MODE: Final = 0o640
 """An exporter in the daemon's group may read the dumps."""
@@ -189,26 +193,31 @@ class LoadFile(msgspec.Struct, frozen=True, tag=True):
 
 
 @final
+class FileDiagnostic(msgspec.Struct, frozen=True):
+    """An error or a warning about the configuration."""
+
+    text: str
+    """One line, with file and line number."""
+    is_error: bool
+    code: str = ""
+    hint: str = ""
+    reason: str = ""
+    """As in ``Diagnostic``."""
+    mistake: Problem | None = None
+    """The problem, if it is a warning about something that stops clients or a fail-over."""
+
+
+@final
 class Loaded(msgspec.Struct, frozen=True, tag=True):
     """Loader to supervisor: a configuration file after parsing, lint and compilation."""
 
     spec: msgspec.Raw
     """The encoded ``DirectorMessage``; JSON's ``null`` when there are errors."""
-    errors: tuple[str, ...]
-    warnings: tuple[str, ...]
-    """One line each, with file and line number."""
+    diagnostics: tuple[FileDiagnostic, ...]
     report: str
     """The errors and warnings as ``lvskeeper check`` prints them."""
     note: str = ""
     """Advice about all errors."""
-    codes: tuple[str, ...] = ()
-    """The code of each error, and then of each warning."""
-    hints: dict[str, str] = {}
-    """By the texts of the errors and warnings."""
-    mistakes: tuple[Problem, ...] = ()
-    """The warnings that stop clients or a fail-over, each with its code as the subject."""
-    other_warnings: tuple[str, ...] = ()
-    """The first of the other warnings."""
     status: ExitStatus = ExitStatus.CONFIG
     """Exit status of a start that cannot use the file."""
     router: msgspec.Raw = msgspec.Raw(b"null")
@@ -244,6 +253,27 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     own_packets: tuple[OwnPackets, ...] = ()
     sync_packets: tuple[OwnPackets, ...] = ()
     """What must pass while a kernel table is full; ``sync_packets`` is for the IPVS namespace."""
+
+    @property
+    def errors(self) -> tuple[str, ...]:
+        """The texts of the errors."""
+        return tuple(found.text for found in self.diagnostics if found.is_error)
+
+    @property
+    def warnings(self) -> tuple[str, ...]:
+        """The texts of the warnings."""
+        return tuple(found.text for found in self.diagnostics if not found.is_error)
+
+    @property
+    def mistakes(self) -> tuple[Problem, ...]:
+        """The problems among the warnings, each with its code as the subject."""
+        return tuple(found.mistake for found in self.diagnostics if found.mistake)
+
+    @property
+    def other_warnings(self) -> tuple[FileDiagnostic, ...]:
+        """The first warnings that are no problems."""
+        others = (found for found in self.diagnostics if not (found.is_error or found.mistake))
+        return tuple(islice(others, MAX_WARNINGS))
 
 
 type ToDirector = Apply | Stop | SyncRole | CheckServices | Report | Request

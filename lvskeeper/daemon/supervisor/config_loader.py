@@ -17,7 +17,7 @@ from typing import Final, final
 import msgspec
 
 from lvskeeper.daemon.compile.load import loader_main
-from lvskeeper.daemon.ipc.channel import Channel, Loaded, LoadFile
+from lvskeeper.daemon.ipc.channel import Channel, FileDiagnostic, Loaded, LoadFile
 from lvskeeper.daemon.ipc.requests import NOTHING
 from lvskeeper.daemon.runtime.fork import ForkedChild, describe_status, fork_child, wait_for_exit
 from lvskeeper.daemon.specs.common import Namespaces
@@ -138,4 +138,9 @@ class ConfigLoader:
 
     def _failed(self, why: str) -> Loaded:
         problem = f"{self._file}: loading it failed: {why}"
-        return Loaded(NOTHING, (problem,), (), f"{problem}\n", status=ExitStatus.INTERNAL)
+        return Loaded(
+            NOTHING,
+            (FileDiagnostic(problem, is_error=True),),
+            f"{problem}\n",
+            status=ExitStatus.INTERNAL,
+        )

@@ -334,7 +334,7 @@ class RequestHandler:
 
     def _daemon(self) -> DaemonView:
         now, deadline = time.monotonic(), self._reloads.deadline
-        last = self._last_reload
+        last, running = self._last_reload, self._reloads.running
         return DaemonView(
             taken=now,
             time=time.time(),
@@ -356,7 +356,7 @@ class RequestHandler:
             ),
             dry_run=self._dry_run,
             host=os.uname().nodename,
-            warnings=self._reloads.running.other_warnings if self._reloads.running else (),
+            warnings=tuple(found.text for found in running.other_warnings) if running else (),
             mail_failure=self.mail_failure,
             lists_problems=True,
         )

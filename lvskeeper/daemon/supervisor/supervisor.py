@@ -470,8 +470,8 @@ class Supervisor:
             )
 
     def _show(self, loaded: Loaded) -> None:
-        for error in loaded.errors[:MAX_LINES]:
-            self._emit(events.ConfigurationError(error, loaded.hints.get(error, "")))
+        for error in [found for found in loaded.diagnostics if found.is_error][:MAX_LINES]:
+            self._emit(events.ConfigurationError(error.text, error.hint))
 
     def _on_news(self, slot: RoleSlot, news: News) -> None:
         match news:
