@@ -1,5 +1,6 @@
 """Why a real server with DR or TUN does not answer at the virtual address, and what to do there."""
 
+from errno import ECONNREFUSED
 from typing import Final, final
 
 import msgspec
@@ -77,7 +78,7 @@ def find_cause(
             f"it has no device for packets of the {way.tunnel.name} tunnel",
             _make_tunnel(way, spec.address),
         )
-    if "refused" in failure.detail:
+    if failure.errno == ECONNREFUSED:
         return VipFinding(
             f"its program does not listen on {vip}",
             f"(let the program listen on all addresses, or on {vip} as well as on {server})",

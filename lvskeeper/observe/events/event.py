@@ -32,8 +32,15 @@ class Event(msgspec.Struct, frozen=True):
     """Why it leaves no problem, or in which cases. A warning or an error needs one of the two."""
     PRIVATE: ClassVar[frozenset[str]] = frozenset()
     """Fields that the control socket shows, and no log: they may hold a secret."""
+    INTERNAL: ClassVar[frozenset[str]] = frozenset()
+    """Fields with typed facts for the process that emits it. No log or command shows them."""
     IS_ALWAYS_LOGGED: ClassVar[bool] = False
     """Whether its repeats are logged too, because its sender limits their rate."""
+
+    @classmethod
+    def field_names(cls) -> list[str]:
+        """Return the names of the documented fields."""
+        return [name for name in cls.__struct_fields__ if name not in cls.INTERNAL]
 
     @property
     def level(self) -> Level:

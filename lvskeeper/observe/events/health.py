@@ -2,6 +2,7 @@
 
 from typing import Annotated, ClassVar, final
 
+from lvskeeper.core.health.spec import CheckKind
 from lvskeeper.observe.events.event import Event, Level
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
@@ -15,6 +16,8 @@ class RealServerUp(Event, frozen=True):
     virtual_server: Annotated[str, "the virtual server"]
     real_server: Annotated[str, "the real server"]
     reason: Annotated[str, "the check that succeeded"]
+    INTERNAL: ClassVar = frozenset({"kind"})
+    kind: CheckKind | None = None
 
 
 @final
@@ -50,6 +53,8 @@ class RealServerDown(Event, frozen=True):
     phase: Annotated[str, "step that failed: connect, tls, send, status, body or timeout"]
     reason: Annotated[str, "why this step failed"]
     probe_took: Annotated[str, "duration of the last probe"]
+    INTERNAL: ClassVar = frozenset({"kind"})
+    kind: CheckKind | None = None
 
 
 @final

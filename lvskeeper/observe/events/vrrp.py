@@ -5,6 +5,8 @@
 
 from typing import Annotated, ClassVar, final, override
 
+from lvskeeper.core.vrrp.states import Fault
+from lvskeeper.core.vrrp.tracking.priority import TrackId
 from lvskeeper.observe.events.event import Event, Level
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 
@@ -48,6 +50,8 @@ class VrrpFaultsChanged(Event, frozen=True):
     instance: Annotated[str, "name of the instance"]
     faults: Annotated[str, "all current reasons; `none`, as a notice, if there are none left"]
     replica: Annotated[bool | None, "true, as a notice, for a healthy replica"] = None
+    INTERNAL: ClassVar = frozenset({"found"})
+    found: tuple[Fault, ...] = ()
 
     @property
     @override
@@ -438,6 +442,10 @@ class TrackChanged(Event, frozen=True):
         str, "`well` (succeeded), `failed`, `replica` with `primary_only`, or the value of a file"
     ]
     detail: Annotated[str, "exit status, count or output behind the status"]
+    INTERNAL: ClassVar = frozenset({"item", "exit_status", "timed_out"})
+    item: TrackId | None = None
+    exit_status: int | None = None
+    timed_out: bool = False
 
 
 @final

@@ -42,6 +42,6 @@ def _section(kind: type[Event]) -> str:
         lines += [f"**No lasting problem:** {kind.MOMENTARY}", ""]
     hints = get_type_hints(kind, include_extras=True)
     lines += ["| field | meaning |", "| --- | --- |"]
-    for name in kind.__struct_fields__:
+    for name in kind.field_names():
         lines.append(f"| `{name}` | {hints[name].__metadata__[0]} |")
     return "\n".join([*lines, ""])

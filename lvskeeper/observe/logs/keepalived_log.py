@@ -8,6 +8,9 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple, final
 
+from lvskeeper.core.health.spec import CheckKind
+from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.events import health as health_events
 from lvskeeper.observe.events import vips as vip_events
@@ -20,21 +23,24 @@ _CHECKER: Final = "Keepalived_healthcheckers"
 
 _ENDPOINT: Final = re.compile(r"(?:(\w+) )?(?:\[([^]]+)\]|([^\s:\[\]]+)):(\d+)")
 _GROUP: Final = re.compile(r"group (.+?)(?: (udp|sctp))?(?: inet6)?", re.DOTALL)
-_FAULT: Final = re.compile(r"(?P<kind>[^(]+?)(?: \((?P<name>[^)]*)\))?$")
 _CHECKS: Final = {
-    "TCP_CHECK": "TCP connection to {} success.",
-    "UDP_CHECK": "UDP connection to {} success.",
-    "PING_CHECK": "ICMP connection to {} success.",
-    "HTTP_GET": "Remote Web server {} succeed on service.",
-    "SSL_GET": "Remote Web server {} succeed on service.",
-    "SMTP_CHECK": "Remote SMTP server {} succeed on service.",
+    CheckKind.TCP: "TCP connection to {} success.",
+    CheckKind.UDP: "UDP connection to {} success.",
+    CheckKind.PING: "ICMP connection to {} success.",
+    CheckKind.HTTP: "Remote Web server {} succeed on service.",
+    CheckKind.SSL: "Remote Web server {} succeed on service.",
+    CheckKind.SMTP: "Remote SMTP server {} succeed on service.",
 }
-_FAILURES: Final = {"HTTP_GET": "HTTP_CHECK", "SSL_GET": "SSL_CHECK", "PING_CHECK": "ICMP CHECK"}
+_FAILURES: Final = {
+    CheckKind.HTTP: "HTTP_CHECK",
+    CheckKind.SSL: "SSL_CHECK",
+    CheckKind.PING: "ICMP CHECK",
+}
 _BECOMES_MASTER: Final = {
-    "no advert within the master-down time": "({}) Receive advertisement timeout",
-    "preempted a master that ranks lower": "({}) Receive advertisement timeout",
-    "no BFD packet from the master": "({}) Receive advertisement timeout",
-    "the master resigned": "({}) Backup received priority 0 advertisement",
+    Cause.SILENCE.value: "({}) Receive advertisement timeout",
+    Cause.PREEMPTION.value: "({}) Receive advertisement timeout",
+    Cause.NO_BFD.value: "({}) Receive advertisement timeout",
+    Cause.PRIORITY_ZERO.value: "({}) Backup received priority 0 advertisement",
 }
 
 
@@ -60,8 +66,8 @@ def _of_vrrp(event: Event) -> Iterator[str]:  # noqa: C901, PLR0912 - one case a
     match event:
         case vrrp_events.VrrpStateChanged():
             yield from _state_changed(event)
-        case vrrp_events.VrrpFaultsChanged(faults=faults) if faults != "none":
-            for fault in faults.split(", "):
+        case vrrp_events.VrrpFaultsChanged():
+            for fault in event.found:
                 yield f"({event.instance}): entering FAULT state{_fault(fault)}"
         case vrrp_events.VrrpPriorityChanged():
             yield f"({event.instance}) Changing effective priority from {event.old} to {event.new}"
@@ -118,12 +124,12 @@ def _state_changed(event: vrrp_events.VrrpStateChanged) -> Iterator[str]:
     name, init = event.instance, ""
     if event.new == "MASTER" and event.cause in _BECOMES_MASTER:
         yield _BECOMES_MASTER[event.cause].format(name)
-    elif event.old == "MASTER" and event.cause == "a higher priority was heard":
+    elif event.old == "MASTER" and event.cause == Cause.HIGHER_PRIORITY.value:
         yield (
             f"({name}) Master received advert from {event.peer} with higher priority "
             f"{event.peer_priority}, ours {event.priority}"
         )
-    elif event.old == "MASTER" and event.cause.startswith("an equal priority"):
+    elif event.old == "MASTER" and event.cause == Cause.HIGHER_ADDRESS.value:
         yield (
             f"({name}) Master received advert from {event.peer} with same priority "
             f"{event.peer_priority} but higher IP address than ours"
@@ -136,60 +142,53 @@ def _state_changed(event: vrrp_events.VrrpStateChanged) -> Iterator[str]:
     yield f"({name}) Entering {event.new} STATE{init}"
 
 
-def _fault(text: str) -> str:
-    found = _FAULT.match(text)
-    kind, name = (found["kind"], found["name"] or "") if found else (text, "")
-    match kind:
-        case "interface down" | "tracked interface down":
+def _fault(fault: Fault) -> str:
+    name = fault.name
+    match fault.kind:
+        case FaultKind.INTERFACE_DOWN | FaultKind.TRACKED_INTERFACE:
             return f" (interface {name} down)" if name else " (interface down)"
-        case "no source address":
+        case FaultKind.NO_SOURCE:
             return " (no IPv4 address for interface)"
-        case "script failed":
+        case FaultKind.SCRIPT:
             return f" due to script {name}"
-        case "tracked file":
+        case FaultKind.FILE:
             return f" (tracked file {name} has a fault status)"
-        case "too few or too many processes":
+        case FaultKind.PROCESS:
             return f" (tracked process {name} quorum not achieved)"
         case _:
-            return f" ({text})"
+            return f" ({fault})"
 
 
 def _track_changed(event: vrrp_events.TrackChanged) -> Iterator[str]:
-    kind, _, name = event.track.partition(" ")
-    match kind, event.status:
-        case "script", "well":
+    match event.item, event.status:
+        case TrackId(TrackKind.SCRIPT, name), "well":
             yield f"VRRP_Script({name}) succeeded"
-        case "script", "failed":
-            if "time" in event.detail:
-                yield f"VRRP_Script({name}) timed_out"
-            else:
-                status = re.search(r"status (\d+)", event.detail)
-                yield f"VRRP_Script({name}) failed ({_exited(status, event.detail)})"
-        case "process", "well":
+        case TrackId(TrackKind.SCRIPT, name), "failed" if event.timed_out:
+            yield f"VRRP_Script({name}) timed_out"
+        case TrackId(TrackKind.SCRIPT, name), "failed":
+            status = event.exit_status
+            how = event.detail if status is None else f"exited with status {status}"
+            yield f"VRRP_Script({name}) failed ({how})"
+        case TrackId(TrackKind.PROCESS, name), "well":
             yield f"Quorum gained for tracked process {name}"
-        case "process", "failed":
+        case TrackId(TrackKind.PROCESS, name), "failed":
             yield f"Quorum lost for tracked process {name}"
         case _:
             pass
 
 
-def _exited(status: re.Match[str] | None, detail: str) -> str:
-    return f"exited with status {status[1]}" if status else detail
-
-
 def _of_checker(event: Event) -> Iterator[str]:
     match event:
         case health_events.RealServerUp():
-            server, service = _service(event.real_server, event.virtual_server), event
-            check = event.reason.partition(" ")[0]
-            if check in _CHECKS:
-                yield _CHECKS[check].format(server)
-            yield f"Adding service {server} to VS {_virtual(service.virtual_server)}"
+            server = _service(event.real_server, event.virtual_server)
+            if event.kind in _CHECKS:
+                yield _CHECKS[event.kind].format(server)
+            yield f"Adding service {server} to VS {_virtual(event.virtual_server)}"
         case health_events.RealServerDown():
             server = _service(event.real_server, event.virtual_server)
-            check = event.check.partition(" ")[0]
+            check = _FAILURES.get(event.kind, event.kind.value) if event.kind else event.check
             retries = f" after {event.attempts - 1} retries" if event.attempts > 1 else ""
-            yield f"{_FAILURES.get(check, check)} on service {server} failed{retries}."
+            yield f"{check} on service {server} failed{retries}."
             yield f"Removing service {server} from VS {_virtual(event.virtual_server)}"
         case health_events.WeightChanged():
             server = _service(event.real_server, event.virtual_server)

@@ -78,7 +78,7 @@ class Stream(Protocol):
 
 def event_fields(event: Event) -> dict[str, object]:
     """Return the fields of *event* by name, without those that are empty or ``None``."""
-    values = {name: getattr(event, name) for name in event.__struct_fields__}
+    values = {name: getattr(event, name) for name in event.field_names()}
     return {name: value for name, value in values.items() if value not in ("", None)}
 
 

@@ -122,12 +122,12 @@ class Repeats:
 
 
 def _count_of(latest: Event, suppressed: int, seconds: float) -> RepeatsSuppressed:
-    names = (name for name in latest.__struct_fields__ if name not in latest.PRIVATE)
+    names = (name for name in latest.field_names() if name not in latest.PRIVATE)
     values = (str(getattr(latest, name)) for name in names)
     words = ", ".join(value for value in values if value not in {"", "None"})
     return RepeatsSuppressed(latest.NAME, suppressed, format_duration(seconds), words)
 
 
 def _key(event: Event) -> _Key:
-    fields = event.__struct_fields__
+    fields = event.field_names()
     return (event.NAME, *(getattr(event, name) for name in fields if name not in MEASURES))

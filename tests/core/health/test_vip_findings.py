@@ -1,5 +1,7 @@
 """What a real server lacks, from three results."""
 
+from errno import ECONNREFUSED
+
 import pytest
 from msgspec.structs import replace
 
@@ -19,7 +21,7 @@ DR = CheckSpec(CheckKind.TCP, SERVER, 80, way=ForwardingPath(VIP))
 TUN = replace(DR, way=ForwardingPath(VIP, Tunnel.GRE))
 GOOD = ProbeResult(Phase.DONE)
 LATE = ProbeResult(Phase.TIMEOUT, "timed out after 1 s while connecting")
-REFUSED = ProbeResult(Phase.CONNECT, "connection refused")
+REFUSED = ProbeResult(Phase.CONNECT, "no words of a refusal", errno=ECONNREFUSED)
 NO_PING = ProbeResult(Phase.INTERNAL, "net.ipv4.ping_group_range excludes lvskeeper's group")
 
 

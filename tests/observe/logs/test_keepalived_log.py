@@ -7,7 +7,9 @@ from typing import get_type_hints
 
 import pytest
 
-from lvskeeper.core.vrrp.states import Cause
+from lvskeeper.core.health.spec import CheckKind
+from lvskeeper.core.vrrp.states import Cause, Fault, FaultKind
+from lvskeeper.core.vrrp.tracking.priority import TrackId, TrackKind
 from lvskeeper.observe.events import catalogue as e
 from lvskeeper.observe.events import health as h
 from lvskeeper.observe.events import vrrp as v
@@ -18,6 +20,7 @@ from lvskeeper.observe.logs.render import Compat, LogFormat, make_emit
 
 VS = "tcp 192.0.2.10:80"
 RS = "10.0.0.1:8080"
+SCRIPT = TrackId(TrackKind.SCRIPT, "chk")
 
 
 def changed(old: str, new: str, cause: str, peer: str = "", priority: int = 100) -> Event:
@@ -49,7 +52,11 @@ CASES: list[tuple[Event, list[str]]] = [
     (changed("MASTER", "FAULT", "fault"), ["(VI_1) Entering FAULT STATE"]),
     (changed("MASTER", "INIT", "stop"), ["(VI_1) sent 0 priority"]),
     (
-        v.VrrpFaultsChanged("VI_1", "interface down, script failed (chk)"),
+        v.VrrpFaultsChanged(
+            "VI_1",
+            "interface down, script failed (chk)",
+            found=(Fault(FaultKind.INTERFACE_DOWN), Fault(FaultKind.SCRIPT, "chk")),
+        ),
         [
             "(VI_1): entering FAULT state (interface down)",
             "(VI_1): entering FAULT state due to script chk",
@@ -65,27 +72,52 @@ CASES: list[tuple[Event, list[str]]] = [
         ["VRRP_Group(G) Syncing instances to MASTER state"],
     ),
     (v.LinkChanged("eth0", "down", 0), ["Netlink reports eth0 down"]),
-    (v.TrackChanged("script chk", "well", ""), ["VRRP_Script(chk) succeeded"]),
+    (v.TrackChanged("script chk", "well", "", SCRIPT), ["VRRP_Script(chk) succeeded"]),
     (
-        v.TrackChanged("script chk", "failed", "exit status 3"),
+        v.TrackChanged("script chk", "failed", "exit status 3", SCRIPT, 3),
         ["VRRP_Script(chk) failed (exited with status 3)"],
     ),
     (
-        h.RealServerDown(VS, RS, "TCP_CHECK 10.0.0.1:8080", 3, "connect", "refused", "1 ms"),
+        v.TrackChanged("script chk", "failed", "exit status 1: uptime too low", SCRIPT, 1),
+        ["VRRP_Script(chk) failed (exited with status 1)"],
+    ),
+    (
+        v.TrackChanged("script chk", "failed", "signal 9: status 200", SCRIPT),
+        ["VRRP_Script(chk) failed (signal 9: status 200)"],
+    ),
+    (
+        v.TrackChanged("script chk", "failed", "timed out", SCRIPT, timed_out=True),
+        ["VRRP_Script(chk) timed_out"],
+    ),
+    (
+        h.RealServerDown(
+            VS, RS, "TCP_CHECK 10.0.0.1:8080", 3, "connect", "refused", "1 ms", CheckKind.TCP
+        ),
         [
             "TCP_CHECK on service [10.0.0.1]:tcp:8080 failed after 2 retries.",
             "Removing service [10.0.0.1]:tcp:8080 from VS [192.0.2.10]:tcp:80",
         ],
     ),
     (
-        h.RealServerDown("fwmark 7", RS, "HTTP_GET 10.0.0.1:8080", 1, "status", "500", "1 ms"),
+        h.RealServerDown(
+            "fwmark 7",
+            RS,
+            "HTTP_GET 10.0.0.1:8080",
+            1,
+            "status",
+            "500",
+            "1 ms",
+            CheckKind("HTTP_GET"),
+        ),
         [
             "HTTP_CHECK on service [10.0.0.1]:tcp:8080 failed.",
             "Removing service [10.0.0.1]:tcp:8080 from VS FWM 7",
         ],
     ),
     (
-        h.RealServerUp("udp [2001:db8::1]:53", "[2001:db8::2]:53", "UDP_CHECK x succeeded"),
+        h.RealServerUp(
+            "udp [2001:db8::1]:53", "[2001:db8::2]:53", "UDP_CHECK x succeeded", CheckKind.UDP
+        ),
         [
             "UDP connection to [2001:db8::2]:udp:53 success.",
             "Adding service [2001:db8::2]:udp:53 to VS [2001:db8::1]:udp:53",
@@ -154,5 +186,5 @@ def test_json_stays_json() -> None:
 @pytest.mark.parametrize("kind", catalogue(), ids=lambda kind: str(kind.NAME))
 def test_no_event_is_too_strange_for_it(kind: type[Event]) -> None:
     hints = get_type_hints(kind)
-    odd = kind(*(3 if hints[name] is int else "odd: text" for name in kind.__struct_fields__))
+    odd = kind(*(3 if hints[name] is int else "odd: text" for name in kind.field_names()))
     assert all(line.text for line in lines_of(odd))

@@ -200,7 +200,11 @@ class DirectorNotifier:
     def _server_up(self, virtual: VirtualServerSpec, effect: ServerUp[DestKey]) -> None:
         check = effect.check
         reason = f"{check} succeeded" if check else "its failed check was removed"
-        self._emit(events.RealServerUp(virtual.name, str(effect.key), reason))
+        self._emit(
+            events.RealServerUp(
+                virtual.name, str(effect.key), reason, check.kind if check else None
+            )
+        )
         server = _server(virtual, effect.key)
         self._run(virtual, server.notify_up, {"event": "up"}, server)
         self._write_server(virtual, server, "UP")
@@ -219,6 +223,7 @@ class DirectorNotifier:
                 result.phase.value,
                 result.detail,
                 format_duration(result.elapsed),
+                check.kind,
             )
         )
         server = _server(virtual, effect.key)

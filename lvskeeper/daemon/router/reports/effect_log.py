@@ -48,9 +48,10 @@ class EffectLog(Component):
             self._emit(events.VrrpWaitExpired(runtimes[effect.key].name, effect.lacking, waited))
 
     def _on_faults(self, runtime: InstanceRuntime, found: Iterable[Fault]) -> Event:
-        text = ", ".join(sorted(map(str, found))) or "none"
+        faults = tuple(sorted(found, key=str))
+        text = ", ".join(map(str, faults)) or "none"
         is_healthy = is_replica(self._instances.unit(runtime.key))
-        return events.VrrpFaultsChanged(runtime.name, text, is_healthy or None)
+        return events.VrrpFaultsChanged(runtime.name, text, is_healthy or None, faults)
 
     def _on_impairments(self, runtime: InstanceRuntime, found: Iterable[Fault]) -> Event | None:
         text = ", ".join(fault_names(found)) or "none"

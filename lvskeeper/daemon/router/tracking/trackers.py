@@ -95,7 +95,7 @@ class Trackers(Component):
             case news.ScriptTurned(name, well, end, is_replica):
                 detail = ": ".join(filter(None, (str(end), end.output)))
                 failure = "replica" if is_replica else "failed"
-                self._report_track(kind, name, "well" if well else failure, detail)
+                self._report_track(kind, name, "well" if well else failure, detail, end)
             case news.ScriptEndChanged(name, before, end):
                 self._report_track(kind, name, "", f"now {end}, before {before}")
             case news.ScriptSkipped(name, seconds, started):
@@ -123,8 +123,18 @@ class Trackers(Component):
             case _:
                 assert_never(item)
 
-    def _report_track(self, kind: TrackKind, name: str, status: str, detail: str) -> None:
-        self._emit(vrrp_events.TrackChanged(str(TrackId(kind, name)), status, detail))
+    def _report_track(
+        self,
+        kind: TrackKind,
+        name: str,
+        status: str,
+        detail: str,
+        end: news.ScriptEnd | None = None,
+    ) -> None:
+        item, end = TrackId(kind, name), end or news.ScriptEnd()
+        self._emit(
+            vrrp_events.TrackChanged(str(item), status, detail, item, end.status, end.timed_out)
+        )
 
     def _report_problem(self, kind: TrackKind, name: str, detail: str) -> None:
         self._emit(vrrp_events.TrackProblem(str(TrackId(kind, name)), detail))
