@@ -212,11 +212,11 @@ class TopApp(App[None]):
         if self._snapshot is None or kind is None or not table.row_count:
             return
         row = self._rows[part][table.cursor_row]
-        found = [*map(str, explanations(self._snapshot, kind, row[0], time.monotonic()))]
+        found = [*explanations(self._snapshot, kind, row[0], time.monotonic())]
         if kind == "rs":
-            found = [text for text in found if text.startswith(f"{row[0]} of {row[1]} ")] or found
+            found = [about for about in found if about.virtual_server == row[1]] or found
         if found:
-            await self.push_screen(ExplainScreen("\n".join(found)))
+            await self.push_screen(ExplainScreen("\n".join(map(str, found))))
 
     def _table(self, part: str) -> DataTable[Text]:
         return self.query_one(f"#table-{part}", DataTable)

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER
+from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.doctor.findings import Finding, ok, warning
 from lvskeeper.observe.views.router import InstanceView, TrackView
 
@@ -35,7 +36,7 @@ def weights(instances: Iterable[InstanceView]) -> Iterator[Finding]:
 
 def _counts(track: TrackView) -> bool:
     """Return whether *track* has a fixed weight and is healthy here; a file's weight varies."""
-    fixed = bool(track.weight) and not track.name.startswith("file ")
+    fixed = bool(track.weight) and track.kind != TrackKind.FILE
     return fixed and track.well is not None and track.well != track.reverse
 
 

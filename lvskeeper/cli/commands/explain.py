@@ -139,7 +139,9 @@ def _explain_things(
         if name in {server.name, server.name.rpartition(":")[0].strip("[]")}
     ]
     found.sort(key=lambda pair: (pair[0].up and not pair[0].silent, pair[0].serving))
-    yield from ((server.name, explain_server(server, virtual, delay)) for server, virtual in found)
+    for server, virtual in found:
+        explanation = explain_server(server, virtual, delay)
+        yield server.name, replace(explanation, virtual_server=virtual.name)
 
 
 def _wellness(virtual: VirtualView) -> tuple[bool, bool]:

@@ -11,6 +11,7 @@ from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.core.health.checker import Checker
 from lvskeeper.core.health.pool import Pool, Serving, Share
 from lvskeeper.core.health.slow_start import STEPS
+from lvskeeper.core.health.spec import CheckKind
 from lvskeeper.core.health.tally import ProbeTally
 from lvskeeper.core.ipvs.types import DestKey, Protocol, ServiceFlag
 from lvskeeper.daemon.director.base.desired_ipvs import server_key
@@ -253,6 +254,7 @@ def view_virtual(
         addresses=tuple(
             dict.fromkeys(format_address(key.address) for key in spec.keys if key.address)
         ),
+        is_udp=all(key.protocol == Protocol.UDP and not key.fwmark for key in spec.keys),
         scheduler=spec.scheduler,
         quorum=_has_quorum(virtual, absent),
         for_seconds=max(0.0, now - pool.quorum_since),
@@ -398,4 +400,5 @@ def _view_check(checker: Checker, name: str, now: float) -> CheckView:
         reason=reason,
         output=last.output if last else "",
         diagnosis=Diagnosis(last.cause.value) if last and last.cause else None,
+        is_agent=spec.kind is CheckKind.AGENT,
     )

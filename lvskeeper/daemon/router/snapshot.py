@@ -210,6 +210,8 @@ class RouterSnapshots:
             impairs=track.impairs or (status.impairs and not track.weight),
             primary_only=track.primary_only,
             is_replica=track.primary_only and status.is_replica,
+            kind=track.id.kind.value,
+            item=track.id.name,
         )
         for component in self._components:
             view = component.describe_track(track.id, view)

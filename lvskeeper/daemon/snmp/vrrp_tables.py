@@ -5,6 +5,7 @@ from typing import Final, NamedTuple, final
 
 from lvskeeper.core.snmp.tables import Filled, Table, numbered
 from lvskeeper.core.snmp.values import Oid, Value, gauge, integer, octets, text, truth
+from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.core.vrrp.virtual_resources import HeldAddress
 from lvskeeper.daemon.snmp.common import KEEPALIVED, NO, address_type, command
 from lvskeeper.daemon.snmp.vrrp_rows import Instance
@@ -114,7 +115,7 @@ INSTANCES: Final = Table[Instance]("vrrpInstance", (*VRRP, 3, 1), {
     35: ("MulticastAddress", lambda row: octets(row.config.group or _MULTICAST[row.view.family])),
 })
 TRACKED_INTERFACES: Final = Table[TrackView]("vrrpTrackedInterface", (*VRRP, 4, 1), {
-    1: ("Name", lambda row: text(row.name.partition(" ")[2])),
+    1: ("Name", lambda row: text(row.item)),
     2: ("Weight", lambda row: integer(row.weight)),
     3: ("WgtRev", lambda row: truth(row.reverse)),
 })
@@ -161,24 +162,27 @@ def vrrp_tables(
 
     rows = numbered(instances)
     yield INSTANCES.filled(rows)
-    for table, kind in ((TRACKED_INTERFACES, "interface "), (TRACKED_SCRIPTS, "script ")):
+    for table, kind in (
+        (TRACKED_INTERFACES, TrackKind.INTERFACE),
+        (TRACKED_SCRIPTS, TrackKind.SCRIPT),
+    ):
         tracks: dict[Oid, TrackView] = {}
         for index, row in rows.items():
-            tracks |= numbered(
-                (track for track in row.view.tracks if track.name.startswith(kind)), index
-            )
+            tracks |= numbered((track for track in row.view.tracks if track.kind == kind), index)
         yield table.filled(tracks)
     addresses: dict[Oid, _Address] = {}
     for index, row in rows.items():
         addresses |= numbered((_Address(held, row) for held in row.config.addresses), index)
     yield ADDRESSES.filled(addresses)
 
-    well = {track.name: track.well for row in instances for track in row.view.tracks}
+    well = {(track.kind, track.item): track.well for row in instances for track in row.view.tracks}
     weights = snmp.script_weights
     yield SCRIPTS.filled(
         numbered(
             _Script(
-                script, well.get(f"script {script.name}"), *weights.get(script.name, (0, False))
+                script,
+                well.get((TrackKind.SCRIPT, script.name)),
+                *weights.get(script.name, (0, False)),
             )
             for script in spec.scripts
         )

@@ -10,6 +10,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import Final
 
+from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.core.vrrp.wire.packet_verdict import RejectKind
 from lvskeeper.kernel.ipvs.proc import Backend, Totals
 from lvskeeper.observe.metrics.metric import Facts, Kind, Metric, Sample, Suite, single
@@ -57,10 +58,10 @@ def _states(facts: Facts, *, excluded: bool) -> Iterable[Sample]:
 
 def _scripts(facts: Facts) -> Iterable[Sample]:
     found = {
-        track.name.removeprefix("script "): track.well
+        track.item: track.well
         for instance in _instances(facts)
         for track in instance.tracks
-        if track.name.startswith("script ")
+        if track.kind == TrackKind.SCRIPT
     }
     return (((name,), float(well)) for name, well in found.items() if well is not None)
 

@@ -4,11 +4,13 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 from xml.etree.ElementTree import Element, tostring
 
+from lvskeeper.observe.status.text_table import StateText
+
 type Child = Element | str | None
 
 _GOOD: Final = frozenset({"MASTER", "up", "UP", "ok"})
 _CALM: Final = frozenset({"BACKUP", "REPLICA", "replica", "idle"})
-_BAD: Final = ("DOWN", "FAULT", "SILENT", "exhausted")
+_BAD: Final = frozenset({"DOWN", "FAULT", "SILENT", "exhausted"})
 _PROSE: Final = frozenset({"why", "why not", "reason", "addresses"})
 """Columns whose text may break into lines."""
 
@@ -38,7 +40,8 @@ def state(text: str) -> Element:
     """Return a state in its color; the word is clear without the color, too."""
     if text in _GOOD | _CALM:
         return tag("span", text, kind=f"state {'good' if text in _GOOD else 'calm'}")
-    return tag("span", text, kind=f"state {'bad' if text.startswith(_BAD) else 'warn'}")
+    word = text.state if isinstance(text, StateText) else text
+    return tag("span", text, kind=f"state {'bad' if word in _BAD else 'warn'}")
 
 
 def table(label: str, head: Sequence[str], rows: Iterable[Sequence[str]]) -> Element:

@@ -29,8 +29,9 @@ def of_servers(virtuals: Iterable[VirtualView]) -> Iterator[Problem]:
             yield Problem.of(Kind.SERVER_SUSPECT, name, text, view.failure, view.for_seconds)
         else:
             remedy = next((check.remedy for check in server.failing if check.remedy), "")
-            is_udp = all(service.startswith("udp ") for service in virtual.services)
-            steps = (check_advice(check.diagnosis, is_udp=is_udp) for check in server.failing)
+            steps = (
+                check_advice(check.diagnosis, is_udp=virtual.is_udp) for check in server.failing
+            )
             remedy = remedy or next(filter(None, steps), "")
             text = f"{name} is down in {where}"
             yield Problem.of(

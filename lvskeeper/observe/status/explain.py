@@ -8,7 +8,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.core.health.spec import CheckKind, Phase
+from lvskeeper.core.health.spec import Phase
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
 from lvskeeper.observe.status.override_text import in_words
 from lvskeeper.observe.status.text_access import explain_access
@@ -51,6 +51,8 @@ class Explanation(Struct, frozen=True):
     """Events that would change the state."""
     problems: tuple[str, ...] = ()
     """The lines of the problems that concern it."""
+    virtual_server: str = ""
+    """For a real server: the virtual server in which it is explained."""
 
     def __str__(self) -> str:
         text = "\n".join(self.how.lines())
@@ -132,8 +134,7 @@ def _servers(virtual: VirtualView, delay: float) -> list[Reason]:
 
 def _check(check: CheckView, delay: float) -> Reason:
     if check.age is None:
-        agent = check.name.startswith(CheckKind.AGENT.value)
-        why = "the agent's last word" if agent else "`alpha`"
+        why = "the agent's last word" if check.is_agent else "`alpha`"
         waits = "" if check.up else f", and with {why} the server stays down until then"
         return Reason(f"{check.name} has no result yet{waits}")
     because = [_said(word, seconds + delay) for word, seconds in check.said.items()]

@@ -5,6 +5,7 @@ from typing import Final
 
 from lvskeeper.core.vrrp.machine.timers import LOWEST, OWNER
 from lvskeeper.core.vrrp.states import FaultKind
+from lvskeeper.core.vrrp.tracking.priority import TrackKind
 from lvskeeper.observe.status.explain import Explanation, Reason
 from lvskeeper.observe.status.handover_text import order_text
 from lvskeeper.observe.status.kernel_state import missing_addresses, placement
@@ -99,7 +100,7 @@ def _last_runs(instance: InstanceView, delay: float) -> Iterable[Reason]:
     """Yield the result and the output of the last run of each script and check."""
     for track in instance.tracks:
         if result := track.failure or track.result:
-            what = "count" if track.name.startswith("process ") else "last run"
+            what = "count" if track.kind == TrackKind.PROCESS else "last run"
             yield Reason(f"the {what} of {track.name}: {result}", _lines(track.output))
     for run in instance.notify_runs:
         text = f"the last run of {run.name}, {format_age(run.age + delay)} ago: {run.result}"
@@ -328,7 +329,7 @@ def _waiting(instance: InstanceView) -> Iterable[Reason]:
 
 def _gain(track: TrackView) -> int:
     """Return how much the priority rises when *track* succeeds; 0 for files and their numbers."""
-    if not track.weight or track.well is None or track.name.startswith("file "):
+    if not track.weight or track.well is None or track.kind == TrackKind.FILE:
         return 0
     well = track.well != track.reverse
     return 0 if well else abs(track.weight)
@@ -347,7 +348,7 @@ def _what_if_fails(instance: InstanceView) -> Iterable[str]:
     if instance.base == OWNER:
         return
     for track in instance.tracks:
-        if track.well is None or track.well == track.reverse or track.name.startswith("file "):
+        if track.well is None or track.well == track.reverse or track.kind == TrackKind.FILE:
             continue
         turns = f"{track.name} {'succeeds' if track.reverse else 'fails'}"
         if track.decision:

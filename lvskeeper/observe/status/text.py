@@ -19,7 +19,14 @@ from lvskeeper.observe.status.text_access import denial_table, refused_table
 from lvskeeper.observe.status.text_bfd import bfd_section
 from lvskeeper.observe.status.text_nodes import difference_lines, director_lines
 from lvskeeper.observe.status.text_resources import resource_section
-from lvskeeper.observe.status.text_table import Rows, Section, count, format_age, in_words
+from lvskeeper.observe.status.text_table import (
+    Rows,
+    Section,
+    StateText,
+    count,
+    format_age,
+    in_words,
+)
 from lvskeeper.observe.status.virtual_names import names_of
 from lvskeeper.observe.views.director import (
     CheckView,
@@ -241,9 +248,8 @@ def virtual_state_text(virtual: VirtualView) -> str:
     state = virtual.state.upper() if virtual.state != "up" else "up"
     if virtual.silent and virtual.state != "down":
         state = "SILENT"
-    if virtual.flooded:
-        state += ", FLOOD"
-    return state if virtual.override is None else f"{state}, {state_of(virtual.override)}"
+    order = state_of(virtual.override) if virtual.override else ""
+    return StateText.of(state, "FLOOD" if virtual.flooded else "", order)
 
 
 def server_section(snapshot: Snapshot, now: float, *, wide: bool = False) -> Section:
@@ -310,7 +316,8 @@ def _override_row(
 def server_state(server: ServerView) -> str:
     """Return the state of *server* for a table."""
     if server.override is not None:
-        return f"{'DOWN, ' if not server.up else ''}{state_of(server.override)}"
+        order = state_of(server.override)
+        return order if server.up else StateText.of("DOWN", order)
     if server.suspect:
         return "SUSPECT"
     if server.silent:

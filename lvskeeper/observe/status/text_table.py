@@ -11,6 +11,21 @@ GAP: Final = "  "
 """Space between two columns."""
 
 
+@final
+class StateText(str):
+    """A cell with a state and remarks, such as ``DOWN, drained``. The state decides its color."""
+
+    __slots__ = ("state",)
+    state: str
+
+    @classmethod
+    def of(cls, state: str, *remarks: str) -> StateText:
+        """Return the text of *state* and of the *remarks* that are not empty."""
+        text = cls(", ".join(filter(None, (state, *remarks))))
+        text.state = state
+        return text
+
+
 def render_table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Return *rows* under *head* as aligned columns, one line per row.
 

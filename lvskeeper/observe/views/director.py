@@ -132,6 +132,8 @@ class CheckView(Struct, frozen=True, gc=False):
     """The last line of a MISC_CHECK's output, with which :attr:`reason` ends."""
     diagnosis: Diagnosis | None = None
     """What is known about the failure of the last probe."""
+    is_agent: bool = False
+    """Whether it is an ``AGENT_CHECK``."""
 
 
 @final
@@ -309,6 +311,8 @@ class VirtualView(Struct, frozen=True):
     """``None`` without ``syn_proxy``, and on kernels that are patched for FULLNAT."""
     blocked: str = ""
     """Why this director keeps clients from real servers that are up; it then counts as down."""
+    is_udp: bool = False
+    """Whether all its services are for UDP ports."""
 
     @property
     def flooded(self) -> bool:

@@ -24,12 +24,12 @@ SHOWN: Final = {
     "conntrack_drops",
     "VirtualView": "name services addresses scheduler quorum for_seconds live gain_at lose_below "
     "sorry sorry_serves pool syn_proxy servers refused override suspends devices sticks announce "
-    "silent backups_serve cookies blocked",
+    "silent backups_serve cookies blocked is_udp",
     "ServerView": "name up serving weight configured effective forward for_seconds checks "
     "override traffic upper refused silent starting backup reset_after refused_client redispatch "
     "filtered_on",
     "CheckView": "name state up for_seconds ok detail age took due failed attempts every cause "
-    "remedy said phase reason diagnosis",
+    "remedy said phase reason diagnosis is_agent",
     "Diagnosis": "cause refusal",
     "Refusal": "address port listeners",
     "OverrideView": "kind state weight age expires_in deadline_in connections templates note by "
@@ -59,7 +59,7 @@ SHOWN: Final = {
     "repeated_crashes",
     "TermView": "name value",
     "TrackView": "name well weight reverse value decision failure impairs diagnosis cannot_run "
-    "primary_only is_replica",
+    "primary_only is_replica kind item",
     "PeerView": "address priority adverts age",
     "CountersView": "sent received zero_sent zero_received became_master released_master late "
     "lost rejected",

@@ -3,6 +3,7 @@
 from typing import Final, final
 
 from msgspec import Struct
+from msgspec.structs import force_setattr
 
 from lvskeeper.core.health.causes import Diagnosis
 from lvskeeper.core.vrrp.tracking.priority import TrackKind
@@ -64,11 +65,21 @@ class TrackView(Struct, frozen=True):
     """Whether it passes only on the primary of a database."""
     is_replica: bool = False
     """Whether it gets the answer of a replica. It is then not ``well``, but has no ``failure``."""
+    kind: str = ""
+    """A value of :class:`TrackKind`."""
+    item: str = ""
+    """The name of the script, the interface or the like, without its kind."""
+
+    def __post_init__(self) -> None:
+        if not self.kind:  # 1.0.0 sends only the name
+            kind, _, item = self.name.partition(" ")
+            force_setattr(self, "kind", kind)
+            force_setattr(self, "item", item)
 
     @property
     def is_check(self) -> bool:
         """Whether it is a ``vrrp_check``."""
-        return self.name.startswith(f"{TrackKind.CHECK.value} ")
+        return self.kind == TrackKind.CHECK
 
 
 @final
