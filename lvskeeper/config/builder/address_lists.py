@@ -29,7 +29,7 @@ from lvskeeper.config.values.list_file import (
     parse_list,
 )
 from lvskeeper.config.values.value_error import BadValueError
-from lvskeeper.core.access.spec import Network, Networks
+from lvskeeper.core.access.spec import ListFile, Network, Networks
 
 MAX_ERRORS: Final = 10
 """Maximum number of errors that are reported for one file."""
@@ -44,13 +44,14 @@ type Groups = dict[tuple[str, str], list[Directive]]
 
 def read_lists(
     reader: BlockReader, blocks: Sequence[Directive], *, starting: bool
-) -> tuple[dict[str, Networks], tuple[str, ...]]:
+) -> tuple[dict[str, Networks], tuple[str, ...], dict[str, ListFile]]:
     """Return the lists that the virtual servers name; *blocks* are the groups of the file.
 
     When the daemon is *starting*, a list whose file has errors is empty. The second result has the
-    names of these lists.
+    names of these lists, and the third the files of all lists.
     """
     unread: list[str] = []
+    files: dict[str, ListFile] = {}
     doubts: list[Diagnostic] = []
     groups: Groups = {}
     for block in blocks:
@@ -67,6 +68,7 @@ def read_lists(
         if names_file(line.words):
             reader.idle = starting  # at the start, errors in the file are only warnings
             lists[name], warnings = _file(reader, line, line.words[2])
+            files[name] = ListFile(line.words[2], is_allow=keyword == "allow")
             doubts += warnings
         else:
             lists[name] = Networks.of(_named(reader, line, GROUPS[keyword], groups, used))
@@ -85,7 +87,7 @@ def read_lists(
             _group(reader, unused)
             reader.idle = False
     reader.diagnostics += doubts
-    return lists, tuple(unread)
+    return lists, tuple(unread), files
 
 
 def _of_dpvs(line: Directive) -> bool:

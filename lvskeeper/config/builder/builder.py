@@ -147,7 +147,7 @@ class Builder(BlockReader):
             self.broken += broken
             self.origin.vrrp = vrrp.origin if vrrp is not None else VrrpOrigin(self.origin.globals)
         values["global_defs"] = given
-        values["address_lists"], values["unread_lists"] = read_lists(
+        values["address_lists"], values["unread_lists"], values["list_files"] = read_lists(
             self, address_groups, starting=starting
         )
         values.update({name: tuple(items) for name, items in lists.items()})

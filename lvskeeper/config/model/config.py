@@ -12,7 +12,7 @@ from msgspec import field
 from lvskeeper.config.model.base import Command, Model, ScriptDefaults, ScriptUser
 from lvskeeper.config.model.checks import Ssl
 from lvskeeper.config.model.rules import Broken, Refusal
-from lvskeeper.core.access.spec import Networks
+from lvskeeper.core.access.spec import ListFile, Networks
 from lvskeeper.keepalived_rules import UMASK, KeepalivedRules
 from lvskeeper.units import NO_ADDRESS, Address, format_endpoint
 
@@ -446,6 +446,8 @@ class Config(Model, frozen=True):
     """The clients on each line with ``allow``, ``deny`` or ``no_track``, by its text."""
     unread_lists: tuple[str, ...] = ()
     """The lists that are empty because the daemon's start could not use their files."""
+    list_files: dict[str, ListFile] = field(default_factory=dict)
+    """The files of the lists that have one."""
     vrrp: VrrpConfig | None = None
     state_sync: StateSync | None = None
     cluster: Cluster | None = None

@@ -17,6 +17,14 @@ type Network = tuple[bytes, int]
 """The packed first address, and the prefix length."""
 
 
+@final
+class ListFile(Struct, frozen=True):
+    """The file of an address list."""
+
+    path: str
+    is_allow: bool
+
+
 class Prefixes(NamedTuple):
     """Networks of one family and one prefix length."""
 

@@ -167,6 +167,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         tracked=_tracked(config, names),
         address_lists=config.address_lists,
         unread_lists=config.unread_lists,
+        list_files=config.list_files,
         peers=peers_of(config),
     )
     return DirectorMessage(spec, tuple(addresses for *_, addresses in last.specs.values()))

@@ -60,7 +60,7 @@ _SETTINGS: Final[dict[str, Meaning]] = {
 _SHOWN_ELSEWHERE: Final = frozenset(
     {
         "virtual_servers", "pools", "sysctls", "sync", "state_sync", "moving", "address_lists",
-        "unread_lists",
+        "unread_lists", "list_files",
     }
 )  # fmt: skip
 _VIRTUAL: Final[dict[str, Meaning]] = {

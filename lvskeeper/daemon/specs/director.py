@@ -9,7 +9,7 @@ from typing import Final, final
 
 from msgspec import Struct
 
-from lvskeeper.core.access.spec import Access, Networks
+from lvskeeper.core.access.spec import Access, ListFile, Networks
 from lvskeeper.core.health.spec import CheckSpec, QuorumSpec
 from lvskeeper.core.ipvs.kernel_info import SyncDaemon, Timeouts
 from lvskeeper.core.ipvs.types import (
@@ -268,5 +268,7 @@ class DirectorSpec(Struct, frozen=True, omit_defaults=True):
     """The lists that the access rules name."""
     unread_lists: tuple[str, ...] = ()
     """The lists whose files were unusable at startup; the IPVS process substitutes saved copies."""
+    list_files: dict[str, ListFile] = {}
+    """The files of the lists that have one."""
     peers: tuple[Address, ...] = ()
     """The addresses of the directors, as far as the file has them; they are never refused."""

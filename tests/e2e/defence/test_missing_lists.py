@@ -8,7 +8,7 @@ from support.paths import ROOT, TESTS
 from support.waiting import LIMIT, wait_until
 
 from lvskeeper.config.values.list_file import parse_list
-from lvskeeper.core.access.spec import Networks
+from lvskeeper.core.access.spec import ListFile, Networks
 from lvskeeper.daemon.director.access.list_files import ListFiles
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import ExitStatus
@@ -72,9 +72,11 @@ def test_a_download_that_has_only_created_its_file_does_not_replace_the_copy(tmp
     file = tmp_path / "list"
     name = f"deny file {file}"
     good = {name: parse_list("192.0.2.100")}
-    ListFiles(tmp_path, DirectorSpec(address_lists=good)).save()
+    paths = {name: ListFile(str(file), is_allow=False)}
+    ListFiles(tmp_path, DirectorSpec(address_lists=good, list_files=paths)).save()
     files = ListFiles(
-        tmp_path, DirectorSpec(address_lists={name: Networks()}, unread_lists=(name,))
+        tmp_path,
+        DirectorSpec(address_lists={name: Networks()}, unread_lists=(name,), list_files=paths),
     )
 
     file.touch()

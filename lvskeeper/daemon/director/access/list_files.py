@@ -1,7 +1,6 @@
 """Replaces address lists that are unreadable at startup with their copies in ``lists.json``."""
 
 import contextlib
-import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, Literal, final
@@ -44,9 +43,10 @@ class ListFiles:
     def __init__(self, folder: Path, spec: DirectorSpec) -> None:
         self._path = folder / NAME
         self.lists = dict(spec.address_lists)
+        self._files = spec.list_files
         self._unread: dict[str, _Unread] = {}
         self._copies = self._load() if spec.unread_lists else {}
-        self._unsaved = any(map(_file_of, self.lists))
+        self._unsaved = bool(self._files)
         for name in spec.unread_lists:
             self.lists[name] = self._copies.get(name, Networks())
             self._read(name)
@@ -59,7 +59,7 @@ class ListFiles:
     def problems(self) -> Iterator[Problem]:
         """Yield the lists whose files cannot be used."""
         for name, unread in list(self._unread.items()):
-            without = "refuses its clients" if _is_allow(name) else "is left out"
+            without = "refuses its clients" if self._files[name].is_allow else "is left out"
             effect = "uses its last good copy" if name in self._copies else without
             yield Problem.headed(
                 ProblemKind.FILE_UNUSABLE, f"`{name}` {effect}: {unread.reason}", ListUnusable.CURE
@@ -69,7 +69,7 @@ class ListFiles:
         """Retry unusable files that have changed; return the names of the lists that work again."""
         before = dict(self._unread)
         for name, unread in before.items():
-            last, unread.seen = unread.seen, _version(name)
+            last, unread.seen = unread.seen, _version(self._files[name].path)
             if unread.seen == last != unread.tried:  # wait until a download has stopped growing
                 self._read(name)
         return [name for name in before if name not in self._unread]
@@ -78,9 +78,7 @@ class ListFiles:
         """Store the copies. Raises :class:`OperatorError`."""
         if self._unsaved:
             lacking = self._unread.keys() - self._copies.keys()
-            good = {
-                name: self.lists[name] for name in self.lists.keys() - lacking if _file_of(name)
-            }
+            good = {name: self.lists[name] for name in self._files.keys() - lacking}
             if good != self._load():
                 save_state(self._path, msgspec.json.encode(_Saved(1, good)))
             self._unsaved = False
@@ -91,10 +89,11 @@ class ListFiles:
         return {}
 
     def _read(self, name: str) -> None:
-        version = _version(name)
-        found = _parse(name)
+        file = self._files[name]
+        version = _version(file.path)
+        found = _parse(file.path)
         # An empty file may be a download that has just begun.
-        if not found and (_is_allow(name) or self._copies.get(name)):
+        if not found and (file.is_allow or self._copies.get(name)):
             found = "the file is empty"
         if isinstance(found, str):
             self._unread[name] = _Unread(found, version, version)
@@ -103,10 +102,10 @@ class ListFiles:
             self.lists, self._unsaved = self.lists | {name: found}, True
 
 
-def _parse(name: str) -> Networks | str:
-    """Return the list *name* from its file, or why that is impossible."""
+def _parse(path: str) -> Networks | str:
+    """Return the list in the file *path*, or why that is impossible."""
     try:
-        return parse_list(LocalFiles().read_text(_file_of(name)))
+        return parse_list(LocalFiles().read_text(path))
     except OSError as error:
         return str(error.strerror)
     except TooManyEntriesError as error:
@@ -115,18 +114,9 @@ def _parse(name: str) -> Networks | str:
         return "the file has invalid entries"
 
 
-def _version(name: str) -> object:
+def _version(path: str) -> object:
     try:
-        found = Path(_file_of(name)).stat()
+        found = Path(path).stat()
     except OSError as error:
         return error.errno
     return found.st_ino, found.st_size, found.st_ctime_ns
-
-
-def _is_allow(name: str) -> bool:
-    return name.startswith("allow ")
-
-
-def _file_of(name: str) -> str:
-    """Return the path in the line *name*; empty if it names groups or networks."""
-    return shlex.split(name)[2] if name.partition(" ")[2].startswith("file ") else ""
