@@ -1,6 +1,6 @@
 """Finds the lines in which the configurations of joined directors differ."""
 
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, final
 
 from msgspec import Struct
@@ -48,7 +48,7 @@ def differing_lines(nodes: Mapping[str, SharedSettings]) -> str:
     return "; ".join(parts)
 
 
-def _outside(settings: SharedSettings, common: Set[bytes]) -> Iterator[Setting]:
+def _outside(settings: SharedSettings, common: set[bytes]) -> Iterator[Setting]:
     """Yield the entries that are not in *common*; of a whole block, only its first line."""
     block: Setting | None = None
     for entry in settings.entries:

@@ -254,7 +254,7 @@ def view_virtual(
         addresses=tuple(
             dict.fromkeys(format_address(key.address) for key in spec.keys if key.address)
         ),
-        is_udp=all(key.protocol == Protocol.UDP and not key.fwmark for key in spec.keys),
+        is_udp=all(key.protocol == Protocol.UDP for key in spec.keys),
         scheduler=spec.scheduler,
         quorum=_has_quorum(virtual, absent),
         for_seconds=max(0.0, now - pool.quorum_since),

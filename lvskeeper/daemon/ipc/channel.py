@@ -243,7 +243,7 @@ class Loaded(msgspec.Struct, frozen=True, tag=True):
     fingerprint: str = ""
     """Equal for equal files; empty without a cluster, whose nodes compare it."""
     settings: msgspec.Raw = msgspec.Raw(b"{}")
-    """The encoded ``SharedSettings``, which the nodes of a cluster compare if their files differ."""
+    """The encoded ``SharedSettings``, which nodes compare if their files differ."""
     settings_digest: str = ""
     dumps: dict[str, str] = {}
     """The files of the dumps in keepalived's format, by their usual names."""

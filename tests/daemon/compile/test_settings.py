@@ -33,7 +33,8 @@ VRRP = """vrrp_instance web {
 def service(*numbers, scheduler="rr"):
     check = "  weight 1\n  TCP_CHECK {\n   connect_timeout 3\n  }\n"
     servers = "".join(f" real_server 10.0.0.{number} 80 {{\n{check} }}\n" for number in numbers)
-    return f"virtual_server 192.0.2.10 80 {{\n lb_algo {scheduler}\n protocol TCP\n lb_kind DR\n{servers}}}\n"
+    head = f" lb_algo {scheduler}\n protocol TCP\n lb_kind DR\n"
+    return f"virtual_server 192.0.2.10 80 {{\n{head}{servers}}}\n"
 
 
 FILE = VRRP + service(1, 2, 3)
