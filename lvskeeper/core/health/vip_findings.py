@@ -87,7 +87,7 @@ def find_cause(
     # TCP may keep waiting after such an error, so the ping's error counts too where it is clear.
     is_prohibited = failure.errno in _PROHIBITED or ping.errno == errno.EACCES
     hits_clients = not (is_ping or is_prohibited)
-    if "refused" in failure.detail and not is_ping:
+    if failure.errno == errno.ECONNREFUSED and not is_ping:
         return VipFinding(
             f"its program does not listen on {vip}",
             f"(let the program listen on all addresses, or on {vip} as well as on {server})",
