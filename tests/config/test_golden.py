@@ -33,6 +33,7 @@ HOST.lacking["fast_path"] = OperatorError(
 
 
 WEAK = {"advice.conf": "advice.conf is writable by everybody"}
+ONLY_WARNINGS = {"kernel.conf", "pair.conf", "patched.conf", "unmanaged_sysctls.conf"}
 
 
 def load_bad(name: str) -> Loaded:
@@ -66,7 +67,7 @@ def load_bad(name: str) -> Loaded:
 @pytest.mark.parametrize("name", NAMES)
 def test_text(name: str) -> None:
     loaded = load_bad(name)
-    assert (loaded.config is None) == (name not in {"kernel.conf", "pair.conf", "patched.conf"})
+    assert (loaded.config is None) == (name not in ONLY_WARNINGS)
     text = "\n".join(render_text(one) for one in loaded.diagnostics) + "\n"
     golden = BAD / f"{name}.txt"
     if os.environ.get("LVSKEEPER_GOLDEN") == "write":

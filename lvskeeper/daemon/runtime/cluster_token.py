@@ -1,5 +1,6 @@
 """The token that the nodes of a cluster share, and the rules for files with secrets."""
 
+import errno
 import os
 from pathlib import Path
 from shlex import quote
@@ -42,12 +43,12 @@ def check_secret(path: str) -> None:
             f"other users can read or write {path}", status=ExitStatus.CONFIG, hint=hint
         )
     if not readable:
-        raise unusable(path, "Permission denied")
+        raise unusable(path, os.strerror(errno.EACCES))
 
 
 def unusable(path: str, why: str) -> OperatorError:
     """Return the error for a token, a certificate or a key that cannot be used."""
     hint, name = "Correct the file, or its path.", quote(path)
-    if why == "Permission denied":
+    if why == os.strerror(errno.EACCES):
         hint = f"For the service, run `chgrp {SERVICE_GROUP} {name} && chmod 640 {name}`."
     return OperatorError(f"cannot use {path}: {why}", status=ExitStatus.CONFIG, hint=hint)
