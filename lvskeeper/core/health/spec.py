@@ -140,8 +140,6 @@ class Tls:
 
     verify: bool = False
     """Whether the certificate must be valid for the requested name or address."""
-    examines: bool = False
-    """Whether a result says if the certificate has expired or fails *ca*, although it passes."""
     ca: str = ""
     """File of trusted authorities; with *verify*, empty means the system's."""
     certificate: str = ""
@@ -156,6 +154,8 @@ class Tls:
     """Whether a response that ends with the connection needs a TLS close_notify."""
     expiry: int = 0
     """Days before the server's certificate expires at which that is reported; 0 means after."""
+    examines: bool = False
+    """Whether a result says if the certificate has expired or fails *ca*, although it passes."""
 
 
 @final

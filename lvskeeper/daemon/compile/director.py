@@ -169,6 +169,7 @@ def compile_message(config: Config, last: LastCompilation | None = None) -> Dire
         address_lists=config.address_lists,
         unread_lists=config.unread_lists,
         empty=tuple(pool.name for pool in empty_pools(config)),
+        list_files=config.list_files,
         peers=peers_of(config),
     )
     return DirectorMessage(spec, tuple(addresses for *_, addresses in last.specs.values()))

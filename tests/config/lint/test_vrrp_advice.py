@@ -81,7 +81,14 @@ GROUP = "vrrp_sync_group G {\ngroup { A %s }\n%s\n}\n"
         ),
         (
             Code.STICKS,
+            VIRTUAL % ("persistence_timeout 9", "inhibit_on_failure")
+            + SAFE % "ipvs_sysctls { expire_quiescent_template 0 }",
             VIRTUAL % ("persistence_timeout 9", "inhibit_on_failure"),
+        ),
+        (
+            Code.STICKS,
+            VIRTUAL % ("persistence_timeout 9", "inhibit_on_failure")
+            + SAFE % "lvs_manage_sysctls no",
             VIRTUAL % ("persistence_timeout 9", "inhibit_on_failure")
             + SAFE % "ipvs_sysctls { expire_quiescent_template 1 }",
         ),

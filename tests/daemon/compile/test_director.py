@@ -267,7 +267,7 @@ def test_ssl_get_takes_files_from_ssl_where_it_names_none() -> None:
         )
     )
     first, second = spec.virtual_servers[0].real_servers[0].checks
-    assert first.tls == Tls(ca="/ca", certificate="/c", key="/k", password="a b")
+    assert first.tls == Tls(ca="/ca", certificate="/c", key="/k", password="a b", examines=True)
     assert second.tls == Tls(verify=True, ca="/ca2", certificate="/c2")
 
 

@@ -11,8 +11,10 @@ _INTRO: Final = """\
 Quorum, hysteresis, sorry server, weights, `alpha`, `omega`, `inhibit_on_failure`,
 FIFOs and mails work as in keepalived 2.2.7. So do the checks: `connect_timeout` begins again with
 each wait for data, so a slow page or mail server stays up (`check_timeout` limits the whole check).
-A page of a wrong length is only logged. Between the checks, a server that refuses clients gets
-weight 0 as a [suspect](../concepts/suspects.md); keepalived goes on sending it clients.
+A page of a wrong length is only logged. A server that is up gets weight 0 as a
+[suspect](../concepts/suspects.md) if it fails its clients, does not answer at the VIP or has an
+invalid certificate; keepalived goes on sending it clients. A server that a reload adds waits for
+its first check, and persistent clients leave a failed server with `inhibit_on_failure`.
 
 | What | keepalived | lvskeeper |
 | --- | --- | --- |
