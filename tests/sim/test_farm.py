@@ -4,7 +4,7 @@ from dataclasses import replace
 from unittest import mock
 
 import pytest
-from sim.farm.director import PLAIN, REDISPATCH, SUSPECTS, play
+from sim.farm.director import DEFAULT, PLAIN, REDISPATCH, SUSPECTS, play
 from sim.farm.ipvs import SCHEDULERS
 from sim.farm.judge import faults_of
 from sim.farm.servers import Fault
@@ -70,13 +70,14 @@ def test_the_stories_find_a_flaw(kind, flaw):
 def test_a_rolling_restart_fails_no_client_with_redispatch(scheduler):
     faults = (Fault(0, "refuses", 8, 2), Fault(1, "refuses", 11, 2))
     story = Story(1, faults, scheduler=scheduler, rate=5, seconds=16)
-    assert play(story, REDISPATCH).failed == 0
+    assert play(story, REDISPATCH).failed == play(story, DEFAULT).failed == 0
 
 
 @pytest.mark.parametrize("delay_loop", [5, 10, 60])
 def test_a_server_that_dies_costs_few_clients(delay_loop):
     story = replace(DEATH, delay_loop=delay_loop)
     plain, own, moved = (play(story, mode).failed for mode in (PLAIN, SUSPECTS, REDISPATCH))
+    assert play(story, DEFAULT).failed == 0
     assert (moved, own <= 5, plain >= 20) == (0, True, True), (plain, own)
 
 

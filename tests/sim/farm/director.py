@@ -27,6 +27,7 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServers
 from lvskeeper.daemon.runtime.time_slice import in_step
 
 PLAIN, SUSPECTS, REDISPATCH = "keepalived's schedule", "suspects", "redispatch"
+DEFAULT = "redispatch by default"
 """The first is the daemon without any report about clients, so that only the checks decide."""
 FLUSH_DELAY = 0.005
 
@@ -62,9 +63,10 @@ def play(story, mode):
         )
         for number in range(len(story.weights))
     }  # fmt: skip
+    keywords = {REDISPATCH: "redispatch", DEFAULT: ""}
     direct = story.method == "DR"
-    network = Network(loop, service, servers, VIP, direct=direct, hides=mode == REDISPATCH)
-    spec = _compiled(story.text("redispatch" if mode == REDISPATCH else "redispatch no"))
+    network = Network(loop, service, servers, VIP, direct=direct, hides=mode in keywords)
+    spec = _compiled(story.text(keywords.get(mode, "redispatch no")))
     with pytest.MonkeyPatch.context() as patch, asyncio.Runner(loop_factory=lambda: loop) as runner:
         _replace_kernel(patch, loop, servers, network, reports=mode != PLAIN)
         events, homes = runner.run(_serve(story, spec, service, network))
@@ -82,9 +84,9 @@ def play(story, mode):
 
 
 def _replace_kernel(patch, loop, servers, network, *, reports):
-    def watch(on_refusal, _on_syn):
+    def watch(on_refusal, on_syn):
         if reports:
-            network.on_refusal = on_refusal
+            network.on_refusal, network.on_syn = on_refusal, on_syn
         return SimpleNamespace(drain=None)
 
     patch.setattr(time, "monotonic", loop.time)
@@ -122,6 +124,7 @@ async def _serve(story, spec, service, network):
             await work()
             await loop.advance(in_step(every, loop.time()))
 
+    service.desired = {}
     service.traits = SimpleNamespace(native_fullnat=False)
     virtuals = VirtualServers(emit, DirectorNotifier(emit, print))
     health = health_loop.HealthLoop(on_health, print, emit)

@@ -5,7 +5,7 @@
 
 import sys
 
-from sim.farm.director import PLAIN, REDISPATCH, SUSPECTS, play
+from sim.farm.director import DEFAULT, PLAIN, REDISPATCH, SUSPECTS, play
 from sim.farm.stories import KINDS, story_of
 
 MARGIN, SHARE = 3, 0.1
@@ -18,7 +18,7 @@ One client that goes elsewhere changes the queues for all later ones, so runs di
 def faults_of(story):
     """Yield a sentence for each way in which *story* is worse than with the plain schedule."""
     plain = play(story, PLAIN)
-    for mode in (SUSPECTS, REDISPATCH):
+    for mode in (SUSPECTS, REDISPATCH, DEFAULT):
         own = play(story, mode)
         for harm in ("failed", "strayed"):
             found, usual = getattr(own, harm), getattr(plain, harm)

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 from sim.farm.servers import SYN_TIMES
 
-from lvskeeper.core.redispatch.rules import PENDING_TIMEOUT
+from lvskeeper.core.redispatch.rules import PENDING_TIMEOUT, SYN_INTERVAL
 
 CLIENT_TIMEOUT = 10.0
 """Seconds after which a client gives up. It never tries again."""
@@ -35,7 +35,8 @@ class Network:
     def __init__(self, loop, service, servers, vip, *, direct, hides):
         self._loop, self._service, self._servers, self._vip = loop, service, servers, vip
         self._direct, self._hides = direct, hides
-        self.on_refusal = lambda *_: None
+        self.on_refusal = self.on_syn = lambda *_: None
+        self._announced = -inf
         self.clients = []
         self._pending = {}
         self._served = {}
@@ -55,6 +56,9 @@ class Network:
         answer, server = "", self._servers[dest.key.address]
         if dest in self._service.dests:
             self._pending[client, dest.key] = now
+            if self._hides and now - self._announced >= SYN_INTERVAL:
+                self._announced = now
+                self.on_syn()
             answer = server.on_syn(client.source, now)
         arrives = now + server.round_trip(now)
         if answer == "accepts":
