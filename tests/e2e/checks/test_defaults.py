@@ -65,11 +65,11 @@ def test_sticky_clients_leave_a_failed_server_that_stays_in_the_table(tmp_path):
         own = service.servers[(await service.visit()).server - 1]
         assert sysctl(lab, "expire_quiescent_template") == 0
         own.fail("silent")
-        await wait_for(daemon, "sysctl_set", sysctl=TEMPLATES, value=1)
+        await wait_for(daemon, "sysctl_set", sysctl=TEMPLATES, value="1")
         visits = served(await service.visits(1))
         own.recover()
         await wait_for(daemon, "real_server_up")
-        await wait_for(daemon, "sysctl_set", sysctl=TEMPLATES, value=0)
+        await wait_for(daemon, "sysctl_set", sysctl=TEMPLATES, value="0")
         assert sysctl(lab, "expire_quiescent_template") == 0  # or a drain would end sessions
         return visits
 
