@@ -13,8 +13,7 @@ from lvskeeper.core.health.pool import Pool
 from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import MAINLINE
 from lvskeeper.core.ipvs.diff import diff
-from lvskeeper.core.ipvs.operation import DelDest
-from lvskeeper.core.ipvs.types import DestKey, Entry, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import DestKey, Entry, ServiceKey
 from lvskeeper.daemon.director.base.conntrack_size import expected_entries
 from lvskeeper.daemon.director.base.desired_ipvs import (
     Prior,
@@ -27,14 +26,8 @@ from lvskeeper.daemon.director.base.desired_ipvs import (
 )
 from lvskeeper.daemon.director.base.desired_ruleset import differences_from, ruleset_of, summary
 from lvskeeper.daemon.director.base.emptied_pools import with_emptied
-from lvskeeper.daemon.planning.change import (
-    Change,
-    Effect,
-    Meaning,
-    effect_of,
-    field_changes,
-    other_changes,
-)
+from lvskeeper.daemon.planning.change import Change, Effect, Meaning, field_changes, other_changes
+from lvskeeper.daemon.planning.removals import table_changes
 from lvskeeper.daemon.specs.director import (
     DirectorSpec,
     LocalAddressSpec,
@@ -42,7 +35,7 @@ from lvskeeper.daemon.specs.director import (
     TcpDefence,
     VirtualServerSpec,
 )
-from lvskeeper.units import Address, format_address, format_duration
+from lvskeeper.units import Address, format_address
 
 _SETTINGS: Final[dict[str, Meaning]] = {
     "router_id": ("router_id", Effect.NOTHING),
@@ -230,31 +223,8 @@ def _services(old: DirectorSpec, new: DirectorSpec) -> Iterator[Change]:
         if virtual.keys and before and not is_served(virtual, pool.serving()):
             text = f"{virtual.name} has no server for new connections"
             yield Change(text, Effect.INTERRUPTS)
-    virtuals = {key: virtual for virtual in new.virtual_servers for key in virtual.keys}
-    for operation in diff(desired, table, owned=table.keys()):
-        if isinstance(operation, DelDest) and operation.service in virtuals:
-            yield _removal(operation, virtuals[operation.service], new)
-        else:
-            yield Change(str(operation), effect_of(operation))
+    yield from table_changes(diff(desired, table, owned=table.keys()), new)
     yield from awaited
-
-
-def _removal(operation: DelDest, virtual: VirtualServerSpec, spec: DirectorSpec) -> Change:
-    """Return what happens to the clients of a healthy server that leaves *virtual*."""
-    sysctls = dict(spec.sysctls)
-    resets = spec.manage_sysctls and "expire_nodest_conn" not in sysctls
-    if sysctls.get("expire_nodest_conn"):
-        return Change(str(operation), effect_of(operation))
-    if operation.service.protocol is Protocol.UDP and resets and not virtual.keeps_clients:
-        return Change(f"{operation}; its clients move to other servers", Effect.CONNECTIONS)
-    may_let_go = spec.manage_sysctls and "expire_quiescent_template" not in sysctls
-    holds_sticky = virtual.persistence and not (
-        may_let_go or sysctls.get("expire_quiescent_template")
-    )
-    if holds_sticky or not virtual.drain_timeout:
-        return Change(str(operation), effect_of(operation))
-    longest = format_duration(virtual.drain_timeout)
-    return Change(f"{operation} once its connections have ended, or in {longest}", Effect.IN_PLACE)
 
 
 def _all_up(virtual: VirtualServerSpec) -> Prior:

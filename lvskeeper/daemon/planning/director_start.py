@@ -39,6 +39,7 @@ from lvskeeper.daemon.director.checks.agent_file import load_agents
 from lvskeeper.daemon.director.services.override_file import OverrideFile
 from lvskeeper.daemon.planning.change import Change, Effect, effect_of
 from lvskeeper.daemon.planning.programs import Working, program_changes
+from lvskeeper.daemon.planning.removals import table_changes
 from lvskeeper.daemon.specs.director import DirectorSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.ipvs.client import IpvsClient
@@ -114,8 +115,11 @@ def plan(
         wanted = entries(virtual, known[virtual.name][0], group, orders(virtual).gone)
         desired.update({key: render_entry(entry, client.traits) for key, entry in wanted.items()})
     desired |= own_entries(spec, own)
-    for operation in diff(desired, actual, owned=keys):
-        changes.append(Change(str(operation), effect_of(operation)))
+    operations = diff(desired, actual, owned=keys)
+    if health is None:
+        changes += table_changes(operations, spec)
+    else:  # servers leave because they fail, too
+        changes += (Change(str(operation), effect_of(operation)) for operation in operations)
     return [*changes, *_vips(_bound(spec, known), owned, present), *awaited]
 
 

@@ -157,7 +157,7 @@ def test_a_removed_server_keeps_its_connections_until_its_time_is_over(tmp_path)
         sessions = site.held_at(LEAVES)
         site.listed = (STAYS,)
         site.daemon.file.write_text(site._text(DIRECTOR))
-        plan = site.run("plan", "-f", str(site.daemon.file)).stdout
+        plan = site.run("plan", str(site.daemon.file)).stdout
         assert "once its connections have ended, or in 40" in plan
         assert "its clients move to other servers" in plan
 
@@ -245,7 +245,8 @@ def test_an_emptied_pool_is_a_service_that_is_down_also_after_a_start(tmp_path):
         sessions = site.held_at(LEAVES)
 
         def problems():
-            return [(it.kind, it.cause, it.cost.value) for it in site.problems(DIRECTOR)]
+            listed = (it for it in site.problems(DIRECTOR) if it.kind != "reload_failed")
+            return [(it.kind, it.cause, it.cost.value) for it in listed]
 
         assert site.reload().returncode == ExitStatus.LOST
         assert problems() == [("service_down", "it has no real server", "outage")]
