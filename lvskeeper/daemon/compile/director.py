@@ -318,15 +318,13 @@ def _named(
     """Return *spec* with what depends on the addresses of *server*."""
     keys = tuple(dict.fromkeys(_keys(server, members)))
     host = max((key.family.host_prefix for key in keys), default=32)
-    obstacle = server.redispatch_obstacle(members)
     return replace(
         spec,
         name=label_of(server, members) if server.group else str(keys[0]),
         keys=keys,
         prefix=first(server.persistence_granularity, default=host),
         label=f"[{server.group}]:{position}" if server.group else service_label(keys[0]),
-        redispatch=False if server.redispatch and obstacle else server.redispatch,
-        can_redispatch=not obstacle,
+        redispatch=False if server.redispatch_obstacle(members) else server.redispatch,
     )
 
 

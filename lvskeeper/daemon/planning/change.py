@@ -74,6 +74,8 @@ def field_changes(
     for name, (words, effect) in meanings.items():
         before, after = getattr(old, name), getattr(new, name)
         if before != after:
+            if isinstance(before, bool) or isinstance(after, bool):  # a switch that is not written
+                before, after = ("default" if it is None else it for it in (before, after))
             shown = f" {_shown(before)} -> {_shown(after)}" if _simple(before, after) else ""
             verb = "" if shown else " changed"
             yield Change(f"{prefix}{words}{shown}{verb}", effect, area)

@@ -86,7 +86,7 @@ _VIRTUAL: Final[dict[str, Meaning]] = {
 _IN_TABLE: Final = frozenset(
     {
         "name", "keys", "scheduler", "real_servers", "flags", "persistence", "prefix", "engine",
-        "established", "defence", "vip_device", "can_redispatch",
+        "established", "defence", "vip_device",
     }
 )  # fmt: skip
 """Fields of a virtual server whose changes show in the table, or are compared separately."""

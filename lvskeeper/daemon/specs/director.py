@@ -200,16 +200,15 @@ class VirtualServerSpec(Struct, frozen=True, omit_defaults=True):
     """``on_server_down keep``, for the servers that it no longer has."""
     drain_timeout: float = DRAIN_TIMEOUT
     """Seconds that a healthy server keeps its connections after it has left."""
-    redispatch: bool | None = None
-    """The keyword, if it is written; false if it cannot work."""
-    can_redispatch: bool = False
+    redispatch: bool | None = False
+    """False if it is off or cannot work; ``None`` if it is on without the keyword."""
     check_vip: bool | None = None
     """The keyword, if it is written."""
 
     @property
     def moves_clients(self) -> bool:
         """Whether it has ``redispatch``, by that keyword or by default."""
-        return self.can_redispatch if self.redispatch is None else self.redispatch
+        return self.redispatch is not False
 
     @property
     def addresses(self) -> tuple[Address, ...]:
