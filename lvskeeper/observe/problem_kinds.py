@@ -211,7 +211,7 @@ class ProblemKind(StrEnum):
     )
     NO_MASTER = _kind(
         Cost.OUTAGE,
-        "No joined director is master of an instance, and none can take over.",
+        "No master of an instance advertises, and each joined director is unfit or silent.",
         "No director has its addresses, so its clients get no answer.",
         "Repair the fault on one of the directors; `lvskeeper explain instance {}` there names it.",
     )

@@ -1,5 +1,6 @@
 """The log follows the list of problems, and drift that returns is one of them."""
 
+import io
 import random
 
 import msgspec
@@ -12,12 +13,13 @@ from support.observe.problem_cases import after, cases
 from lvskeeper.observe.events.catalogue import catalogue
 from lvskeeper.observe.events.event import Level
 from lvskeeper.observe.events.event_ring import Entry
-from lvskeeper.observe.logs.render import event_fields
+from lvskeeper.observe.logs.render import LogFormat, event_fields, make_emit
 from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.problems import drift
 from lvskeeper.observe.problems.log import CONFIRM_DELAY, MAX_LINES, ProblemLog
 from lvskeeper.observe.views.public import public
+from lvskeeper.observe.views.snapshot import RoleView
 
 
 class Followed:
@@ -67,6 +69,20 @@ def test_a_reader_ends_with_the_list_whatever_came_before(seed):
         followed.settle(last)
         assert followed.known() == problems_of(last)
         assert not followed.log.is_behind
+
+
+def test_a_log_of_warnings_has_the_end_of_a_problem_too():
+    followed, stream = Followed(), io.StringIO()
+    emit = make_emit("supervisor", LogFormat.KEYVALUE, Level.WARNING, stream)
+    for line in followed.settle(cases()[Kind.SERVER_DOWN]) + followed.settle(after()):
+        emit(line)
+    assert "<5>problem_ended role=supervisor kind=server_down" in stream.getvalue()
+
+
+def test_a_new_process_gets_time_to_find_the_problems_again():
+    followed, young = Followed(), RoleView("director", 9, 16.0, 0.1, deaths=1)
+    followed.settle(cases()[Kind.SERVER_DOWN])
+    assert followed.settle(made.with_daemon(after(), roles=(young,))) == []
 
 
 def test_one_list_is_no_reason_for_a_line():

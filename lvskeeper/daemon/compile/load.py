@@ -14,7 +14,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from lvskeeper.daemon.compile.director import empty_pools
 from lvskeeper.daemon.ipc.channel import DUMP_MODE, HEAD, FileDiagnostic, Loaded, LoadFile, encode
 from lvskeeper.daemon.ipc.requests import NOTHING, AccessRules
 from lvskeeper.daemon.specs.common import Namespaces
@@ -34,7 +33,7 @@ lazy from lvskeeper.config.model.config import Config
 lazy from lvskeeper.daemon.compile import own_packets
 lazy from lvskeeper.daemon.compile.bfd import compile_bfd, without_bfd
 lazy from lvskeeper.daemon.compile.cluster import compile_cluster
-lazy from lvskeeper.daemon.compile.director import LastCompilation, compile_message
+lazy from lvskeeper.daemon.compile.director import LastCompilation, compile_message, empty_pools
 lazy from lvskeeper.daemon.compile.dump_files import dump_files
 lazy from lvskeeper.daemon.compile.local_host import LocalHost, compile_regex
 lazy from lvskeeper.daemon.compile.notify import lifetime_scripts

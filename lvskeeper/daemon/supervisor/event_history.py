@@ -41,7 +41,9 @@ class EventHistory:
         """Yield a problem if the last events could not be stored."""
         if self._store is not None and self._store.problem:
             text = "the state directory keeps no events or orders"
-            remedy = "Let the daemon's user write there, and run `lvskeeper restart`."
+            remedy = (
+                "Free space there; or let the daemon's user write, and run `lvskeeper restart`."
+            )
             yield Problem.of(
                 ProblemKind.FILE_UNUSABLE, "", text, self._store.problem, remedy=remedy
             )

@@ -84,6 +84,7 @@ lazy from lvskeeper.daemon.supervisor.mail_queue import MailQueue
 
 START_RETRY_DELAY: Final = 0.5
 """Seconds between two attempts to apply the first configuration."""
+SHOW_ERRORS: Final = "`lvskeeper check FILE` shows each error in its line."
 MAIL_TIMEOUT: Final = 5.0
 """Seconds. How long the daemon waits for queued mails when it stops."""
 
@@ -287,7 +288,10 @@ class Supervisor:
             self._show(loaded)
             self._emit(
                 events.ConfigurationRefused(
-                    str(self._settings.file), len(loaded.errors), loaded.errors[0], loaded.note
+                    str(self._settings.file),
+                    len(loaded.errors),
+                    loaded.errors[0],
+                    loaded.note or SHOW_ERRORS,
                 )
             )
             return loaded.status

@@ -16,6 +16,7 @@ class DaemonStarted(Event, frozen=True):
     """The supervisor has started and loads the configuration."""
 
     NAME: ClassVar = "daemon_started"
+    IS_FOR_MONITORS: ClassVar = True
     version: Annotated[str, "version of lvskeeper"]
     file: Annotated[str, "configuration file"]
     run_dir: Annotated[str, "runtime directory"]

@@ -34,8 +34,8 @@ class Event(msgspec.Struct, frozen=True):
     """Fields that the control socket shows, and no log: they may hold a secret."""
     INTERNAL: ClassVar[frozenset[str]] = frozenset()
     """Fields with typed facts for the process that emits it. No log or command shows them."""
-    IS_ALWAYS_LOGGED: ClassVar[bool] = False
-    """Whether its repeats are logged too, because its sender limits their rate."""
+    IS_FOR_MONITORS: ClassVar[bool] = False
+    """Whether a log with warnings has each occurrence, because a monitor relies on it."""
 
     @classmethod
     def field_names(cls) -> list[str]:

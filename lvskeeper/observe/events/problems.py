@@ -16,7 +16,7 @@ class ProblemBegan(Event, frozen=True):
     LEVEL: ClassVar = Level.WARNING
     MOMENTARY: ClassVar = "It is the problem itself; `problem_ended` reports its end."
     CURE: ClassVar = "Follow `remedy`."
-    IS_ALWAYS_LOGGED: ClassVar = True
+    IS_FOR_MONITORS: ClassVar = True
     kind: Annotated[str, "its [kind](../troubleshooting.md#each-kind-of-problem)"]
     subject: Annotated[str, "what has it; absent for the daemon"]
     cost: Annotated[str, "outage, risk or none"]
@@ -37,8 +37,8 @@ class ProblemEnded(Event, frozen=True):
 
     NAME: ClassVar = "problem_ended"
     LEVEL: ClassVar = Level.NOTICE
-    IS_ALWAYS_LOGGED: ClassVar = True
-    kind: Annotated[str, "as in the last `problem_began`, like the next four"]
+    IS_FOR_MONITORS: ClassVar = True
+    kind: Annotated[str, "as in `problem_began`, like the next four"]
     subject: Annotated[str, "what had it"]
     cost: Annotated[str, "outage, risk or none"]
     text: Annotated[str, "what was wrong"]

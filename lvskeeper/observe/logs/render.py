@@ -122,7 +122,7 @@ def make_emit(
     def emit(event: Event) -> None:
         if isinstance(stream, RoleStream | SyslogStream) and (lost := stream.take_lost()):
             write(LogLinesLost(lost))
-        if level >= event.level:
+        if level >= event.level or (event.IS_FOR_MONITORS and level >= Level.WARNING):
             write(event)
 
     return emit

@@ -71,7 +71,7 @@ class Repeats:
     def admit(self, event: Event, now: float) -> list[Event]:
         """Return the events to log now; *event* is not among them if it repeats too often."""
         events = self.due(now)
-        if event.IS_ALWAYS_LOGGED:
+        if event.IS_FOR_MONITORS:
             return [*events, event]
         self._end_windows(now)
         key, subject = _key(event), tuple(getattr(event, name, None) for name in SUBJECTS)

@@ -14,7 +14,7 @@ from lvskeeper.units import format_duration
 
 CONFIRM_DELAY: Final = 1.0
 """Seconds between two lists that must both show a change: the views are not of one instant."""
-SETTLE_DELAY: Final = 5.0
+SETTLE_DELAY: Final = 30.0
 """Seconds in which a new process has yet to find the problems that its predecessor knew."""
 MAX_LINES: Final = 200
 """Events for one list; the journal drops what exceeds 10,000 lines in 30 seconds."""
@@ -47,6 +47,8 @@ class ProblemLog:
         lines = _lines(snapshot.problems)
         changed = [key for key, line in lines.items() if not self._says(key, line)]
         changed += [key for key in self._logged if key not in lines]
+        for key in lines.keys() - changed:  # its end has the latest text
+            self._logged[key] = self._logged[key]._replace(line=lines[key])
         self._differs_since = {key: self._differs_since.get(key, now) for key in changed}
         is_whole = _is_whole(snapshot)
         due = [
@@ -94,5 +96,5 @@ def _lines(problems: Sequence[Problem]) -> dict[_Key, ProblemBegan]:
 
 
 def _is_whole(snapshot: Snapshot) -> bool:
-    ages = (role.age for role in snapshot.daemon.roles if role.age is not None)
+    ages = (role.age for role in snapshot.daemon.roles if role.deaths and role.age is not None)
     return not snapshot.silent and all(age >= SETTLE_DELAY for age in ages)

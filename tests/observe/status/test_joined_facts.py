@@ -12,6 +12,7 @@ from lvskeeper.observe.problem_kinds import Cost
 from lvskeeper.observe.problem_kinds import ProblemKind as Kind
 from lvskeeper.observe.status.explain_vrrp import explain_instance
 from lvskeeper.observe.status.problem_text import verdict
+from lvskeeper.observe.views.nodes import ClusterSummary
 from lvskeeper.observe.views.public import public
 from lvskeeper.observe.views.router import NotifyRunView, PeerView, TrackView
 
@@ -36,6 +37,17 @@ def test_so_does_a_silent_director_or_a_master_that_is_not_joined():
     assert Kind.NO_MASTER not in kinds(changed(nobody, cluster=silent))
     stranger = PeerView("192.0.2.9", 100, 5, 0.1)
     assert Kind.NO_MASTER not in kinds(made.with_instance(nobody, peers=(stranger,)))
+
+
+def test_a_silent_peer_is_no_master_if_its_adverts_would_arrive():
+    failed = after(
+        made.script_fails, lambda it: it.wait(30), text=made.PLAIN.replace("weight -60", "")
+    )
+    alone = changed(failed, cluster=ClusterSummary({"lb2": False}, (), "lb1"))
+    assert Kind.NO_MASTER in kinds(alone)
+    assert Kind.NO_MASTER not in kinds(made.with_instance(alone, for_seconds=1.0))
+    master = PeerView("192.0.2.3", 100, 5, 0.1)
+    assert Kind.NO_MASTER not in kinds(made.with_instance(alone, peers=(master,)))
 
 
 def test_a_backup_may_be_without_a_master_during_an_election():

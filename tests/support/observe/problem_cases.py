@@ -163,7 +163,7 @@ def cases():
 
     return {
         Kind.PROCESS_SILENT: changed(master, silent, director=None),
-        Kind.PROCESS_DIES: with_daemon(master, roles=(RoleView("router", 9, 9, 0.1, deaths=5),)),
+        Kind.PROCESS_DIES: with_daemon(master, roles=(RoleView("router", 9, 60, 0.1, deaths=5),)),
         Kind.ADDRESS_MISSING: with_addresses(master, VIPS[0]),
         Kind.ADDRESS_ON_BACKUP: with_addresses(backup, *VIPS),
         Kind.ADDRESS_CLAIMED: with_instance(master, claims=("192.0.2.100 at MAC 2:0:0:0:0:1",)),
