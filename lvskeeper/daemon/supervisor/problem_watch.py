@@ -89,9 +89,11 @@ class ProblemWatch:
 
     async def run(self) -> None:
         """Keep the log up to date until cancelled."""
-        pause = DELAY
+        pause = quiet = DELAY
         while True:
             await asyncio.sleep(pause)
+            # Some problems begin only when a state has lasted, so the pauses grow step by step.
+            quiet = 2 * DELAY if self._news.is_set() else min(2 * quiet, INTERVAL)
             self._news.clear()
             began = time.monotonic()
             try:
@@ -102,7 +104,7 @@ class ProblemWatch:
                 continue
             pause = min(max(DELAY, (time.monotonic() - began) / SHARE), INTERVAL)
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._news.wait(), INTERVAL - pause)
+                await asyncio.wait_for(self._news.wait(), quiet - pause)
 
     async def examine(self, *, for_client: bool, with_view: bool) -> tuple[Snapshot, msgspec.Raw]:
         """Return the state with all problems, and apart from it the view of the IPVS process.

@@ -41,5 +41,5 @@ def all_unfit_for(instance: InstanceView, cluster: ClusterSummary | None) -> flo
 
 
 def _would_hear_master(instance: InstanceView, unfit_for: float) -> bool:
-    is_listening = instance.state == "FAULT" and _OF_TRACKERS >= {*instance.fault_kinds.values()}
+    is_listening = instance.state == "FAULT" and {*instance.fault_kinds.values()} <= _OF_TRACKERS
     return is_listening and unfit_for > 2 * instance.master_down
