@@ -109,6 +109,7 @@ PARTS = (
     Part("servers", "checks, suspects, redispatch, schedulers, ipvs", (
         Files("checks", "e2e/checks/* probes/*"),
         Files("ipvs", "e2e/ipvs/* cli/*"),
+        Files("incidents", "mission/servers/*", load=Load.ONE_PROCESSOR),
         Program("stories", "sim.farm.judge 0 49"),
         Files("judge", "sim/test_farm.py", load=Load.ONE_PROCESSOR),
     )),
