@@ -146,13 +146,13 @@ def verdicts() -> None:
             time.sleep(2)  # until their clients are reset
             return [max(*down, *up) for down, up in zip(downs, at_once(recover, both), strict=True)]
 
-    keywords = ("slow_start 20\non_server_down reset", "")
+    keywords = ("slow_start 20\non_server_down reset", "on_server_down keep")
     text, plain = (services(SERVICES, lines=lines, every=10) for lines in keywords)
     what = "verdict to kernel, longest of 10,000"
     seconds = middle_pair(3, lambda: longest_delays(LAST_RELEASE, text))
     show(against_release(what, seconds, MAX_DELAY_RATIO))
     with_both, without = middle_pair(3, lambda: longest_delays(OWN, plain))
-    show(Row(what, with_both, "without both keywords", without, goal=1.2))
+    show(Row(what, with_both, "with both off", without, goal=1.2))
 
 
 def delays() -> None:

@@ -2,7 +2,7 @@
 
 import sys
 
-from bench import fast_path, forged_syns, ipvs_tool, program, snmp_walk, throughput
+from bench import defaults, fast_path, forged_syns, ipvs_tool, program, snmp_walk, throughput
 from bench.measure import MISSED
 
 
@@ -13,6 +13,7 @@ def main() -> int:
     snmp_walk.main()
     throughput.main()
     fast_path.main()
+    defaults.main()
     forged_syns.main()
     return int(bool(MISSED))
 

@@ -35,14 +35,19 @@ def switch_on() -> None:
         programs.permit(throughput.WAIT_TIMEOUT)
 
 
-def lay_cable(lab: Laboratory) -> None:
-    """Join both networks of the director, and let the client and the servers use that way."""
+def join_networks(lab: Laboratory) -> None:
+    """Put a cable in the place of the director."""
     Namespace(f"{lab.prefix}-switch").ip(
         "link add near type veth peer name far",
         f"link set near master {FRONT} up",
         f"link set far master {BACK} up",
     )
     lab.cut(1)
+
+
+def lay_cable(lab: Laboratory) -> None:
+    """Join both networks of the director, and let the client and the servers use that way."""
+    join_networks(lab)
     lab.client.ip("route replace 10.1.0.0/16 via 10.0.0.254 dev eth0 onlink")
     lab.router.ip(f"route replace {CLIENTS} dev {BACK}")
 
