@@ -26,13 +26,11 @@ from bench import (
     checks,
     cluster,
     database,
-    first_file,
     footprint,
     ipvs_tool,
     loop_waits,
     lost_time,
     nft_elements,
-    redispatch,
     sync_cost,
     two_networks,
     vrrp_failover,
@@ -89,10 +87,7 @@ def long() -> int:
     print("databases: writes that fail in a switchover")
     database.main()
     module = ["env", f"PYTHONPATH={TESTS}", sys.executable, "-m"]
-    status = run_where_ipvs_is([*module, "bench.server_failure"], Machine(timeout=3600))
-    status |= redispatch.main()
-    status |= first_file.main()
-    status |= sync_cost.main()
+    status = sync_cost.main()
     machine = Machine(cpus=1, memory_mib=2048, icount=True, timeout=3600)
     return status | run_where_ipvs_is([*module, "bench.counted"], machine)
 

@@ -44,15 +44,15 @@ def test_the_figures_match_the_page_on_performance() -> None:
         text = page.partition(f"\n## {section}\n")[2]
         return re.search(rf"^\| {name} \| (.*) \|$", text, re.MULTILINE)[1].split(" | ")
 
-    dead = "New connections when a server dies"
-    _, rr, _, wlc = (cell.strip("*").split()[0] for cell in row(dead, "keepalived, NAT"))
-    _, waited, wait = row(dead, r"lvskeeper with \[`redispatch`.*?, NAT")[1].split(", ")
+    requests, keepalived, _, _, lvskeeper = row("A real server fails", r"loses power \| NAT")
+    failed, _, hung, _ = keepalived.split(", ")
+    own_failed, _, own_hung, _ = lvskeeper.split(", ")
     silent = row("A silent link", "from the master to the real servers")
     handover, stop = row("Planned work", "the daemon is stopped")
     own, theirs = row("State sync", "lost connections of 520")
     for shown in (
-        f"| {rr} of 600 new connections fail with `rr`, and {wlc} with `wlc` | ",
-        f"| none fails, {waited} wait for {wait} ",
+        f"| {failed} of {requests} new connections fail, and {hung} of 6 open ones hang | ",
+        f"| {own_failed} fail, and {own_hung} hang ",
         f"| no service {silent[1]} | service is back in {silent[0]} ",
         f"| no answer for {stop} | {handover} ",
         f"| {theirs} are lost, with conntrackd | {own} are lost ",
