@@ -174,7 +174,8 @@ class Reconciler:
         self.handover = Handover(self, self.vips, self.virtual_servers)
         self._fast_path = FastPath(self)
         self._cookies = ServiceCookies(self, self.nft_ruleset)
-        self.leaving = LeavingServers(self, self.virtual_servers, self.flush)
+        self._templates = StickyClients(self, self.virtual_servers)
+        self.leaving = LeavingServers(self, self.virtual_servers, self._templates, self.flush)
         self._client_resets = ClientResets(
             self, self.virtual_servers, self.open_table, self.leaving.to_reset
         )
@@ -182,7 +183,6 @@ class Reconciler:
         lips = RefusedLips(self, self.virtual_servers, partial(handshakes.on_doubts, Doubt.FAILS))
         handshakes.on_failed_client = lips.on_failed_client
         self.health.certificates.report = partial(handshakes.on_doubts, Doubt.CERTIFICATE)
-        self._templates = StickyClients(self, self.virtual_servers)
         self.components: Final[tuple[Component, ...]] = (
             self.access,
             ToaPrograms(self),

@@ -75,7 +75,8 @@ async def until_it_has(here: Site, wanted: set[str]) -> None:
 
 async def problems(here: Site, words: str) -> list[str]:
     view = msgspec.json.decode((await here.question(GetSnapshot())).body, type=IpvsProcessView)
-    return [problem.text for problem in view.refusals if words in problem.text]
+    texts = (problem.text.removeprefix("the kernel refuses: ") for problem in view.refusals)
+    return [text for text in texts if words in text]
 
 
 async def until_no_problem(here: Site, words: str) -> None:

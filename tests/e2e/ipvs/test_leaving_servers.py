@@ -25,7 +25,7 @@ from lvskeeper.core.ipvs.departures import RESET_DELAY
 from lvskeeper.errors import ExitStatus
 from lvskeeper.lab.netns import inside
 
-pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.integration]
 
 DIRECTOR, STAYS, LEAVES, SORRY = 1, 21, 22, 23
 CHECK = "TCP_CHECK {\nconnect_port 7\nconnect_timeout 1\nretry 0\n}"

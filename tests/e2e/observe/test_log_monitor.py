@@ -16,7 +16,7 @@ from support.observe.log_reader import problems_in, problems_of
 from support.package.units import FILE, under_systemd
 from support.pair.two_networks import CLIENT, FRONT, VIRTUAL, Shape, address, two_networks
 from support.paths import ROOT, TESTS
-from support.waiting import wait_until
+from support.waiting import LIMIT, wait_until
 
 from lvskeeper.cli.client import Client
 from lvskeeper.core.ipvs.dialect import MAINLINE
@@ -218,7 +218,7 @@ def play(folder, seed, rounds, table=None):
 
 
 @pytest.mark.integration
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(5 * LIMIT)
 def test_a_reader_of_the_log_ends_with_the_list_of_status(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", f"{TESTS}:{ROOT}")
     with TableServer(FakeIpvs(MAINLINE), tmp_path / "table"):
@@ -227,7 +227,7 @@ def test_a_reader_of_the_log_ends_with_the_list_of_status(tmp_path, monkeypatch)
 
 @pytest.mark.long
 @pytest.mark.ipvs
-@pytest.mark.timeout(1500)
+@pytest.mark.timeout(25 * LIMIT)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_so_it_does_on_a_real_ipvs(tmp_path, seed):
     play(tmp_path, seed, rounds=6)

@@ -24,12 +24,12 @@ from lvskeeper.core.ipvs.expiry import SINCE_LINUX
 from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key, with_draining
+from lvskeeper.daemon.director.services.sticky_clients import StickyClients
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.system.release import is_at_least
-from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, TEMPLATES, is_writable, read_number
-from lvskeeper.kernel.system.temporary_sysctls import HeldSysctls
+from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, is_writable, read_number
 from lvskeeper.observe.events import health as events
 from lvskeeper.observe.views.director import IpvsProcessView, LeavingView
 from lvskeeper.units import format_duration
@@ -51,6 +51,7 @@ class LeavingServers(Component):
         self,
         director: Director,
         virtual_servers: VirtualServers,
+        sticky: StickyClients,
         flush: Callable[[], Awaitable[None]],
     ) -> None:
         super().__init__(director)
@@ -63,7 +64,7 @@ class LeavingServers(Component):
         """The virtual servers that keep a failed server in the table."""
         self._gone: list[tuple[ServiceKey, Destination]] = []
         """Those of their failed servers whose clients must be reset."""
-        self._sysctls: Final = HeldSysctls()
+        self._sticky: Final = sticky
         self._works = self._may_reset = False
         virtual_servers.complete_entries = self._with_leaving
 
@@ -102,7 +103,6 @@ class LeavingServers(Component):
     @override
     async def close(self) -> None:
         self.departures, self._inhibited, self._gone = Departures(), set(), []
-        self._sysctls.release("leaving")
 
     def views(self) -> tuple[LeavingView, ...]:
         """Return the servers that are being drained."""
@@ -218,7 +218,11 @@ class LeavingServers(Component):
             limit = min(limit, SORRY_TIMEOUT)
         # A flow of UDP has no end to wait for.
         moves = service.protocol is Protocol.UDP and self._may_reset and not spec.keeps_clients
-        if not limit or moves or (spec.persistence and not self._let_sticky_clients_leave()):
+        if (
+            not limit
+            or moves
+            or (spec.persistence and not self._sticky.follow_leaving(has_any=True))
+        ):
             self._end(virtual, service, server, now)
             return
         self.departures.drain(service, server, connections, now, limit)
@@ -241,25 +245,6 @@ class LeavingServers(Component):
         resets = self._may_reset and not virtual.spec.keeps_clients
         self.departures.reset(service, server, now if resets else None)
 
-    def _let_sticky_clients_leave(self) -> bool:
-        """Keep persistent clients from servers with weight 0; return whether that works.
-
-        The sysctl holds for all services, and a site may use weight 0 to let such clients finish.
-        """
-        spec = self._director.spec
-        is_written = any(name == "expire_quiescent_template" for name, _ in spec.sysctls)
-        is_needed = any(
-            share.live and not share.weight
-            for virtual in self._virtual_servers
-            if virtual.spec.persistence
-            for share in virtual.pool.serving().servers
-        )
-        if spec.manage_sysctls and not (is_written or is_needed):
-            self._sysctls.hold("leaving", [TEMPLATES])
-        else:
-            self._sysctls.release("leaving")
-        return read_number(TEMPLATES.name) == 1
-
     def _count(self, service: ServiceKey) -> dict[DestKey, int]:
         """Return the entries of each server, also closed ones: some are open in one direction."""
         with contextlib.suppress(OperatorError):  # the service is not in the kernel
@@ -276,9 +261,7 @@ class LeavingServers(Component):
             if (virtual := self._virtual_servers.get(self._names[service]))
         ]
         is_sticky = any(virtual.spec.persistence for *_, virtual in draining)
-        holds_sticky = is_sticky and not self._let_sticky_clients_leave()
-        if not is_sticky:
-            self._sysctls.release("leaving")
+        holds_sticky = not self._sticky.follow_leaving(has_any=is_sticky)
         counts = {service: self._count(service) for service in {found[0] for found in draining}}
         has_ended = False
         for service, departure, virtual in draining:

@@ -1,7 +1,7 @@
-"""Lets persistent clients leave a failed server that ``inhibit_on_failure`` keeps in the table.
+"""Lets persistent clients leave a server that has failed or left, and stays with weight 0.
 
 ``expire_quiescent_template`` does that. But it holds for all servers with weight 0, and sites drain
-with that weight in order to keep sessions. So it is on only while such a server is down.
+with that weight in order to keep sessions. So it is on only while there is such a server.
 """
 
 import contextlib
@@ -17,11 +17,13 @@ from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, V
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.system.safe_paths import remove, write_file
-from lvskeeper.kernel.system.sysctls import TEMPLATES, State, ensure
+from lvskeeper.kernel.system.sysctls import TEMPLATES, State, ensure, read_number
 from lvskeeper.observe.events.sysctls import sysctl_event
 
 _NAME: Final = "expire_quiescent_template"
-_ON: Final = replace(TEMPLATES, consequence="persistent clients stay with a server that is down")
+_ON: Final = replace(
+    TEMPLATES, consequence="persistent clients stay with a server that is down or has left"
+)
 _OFF: Final = replace(TEMPLATES, wanted=0, consequence="persistent clients leave a drained server")
 
 
@@ -38,15 +40,33 @@ class StickyClients(Component):
         self._is_allowed = False
         self._stranding: set[str] = set()
         """The virtual servers whose clients need it."""
+        self._has_leaving = False
 
     @override
-    async def after_table(self, spec: DirectorSpec) -> None:
+    async def before_table(self, spec: DirectorSpec) -> None:
         is_taken = spec.expires_templates or _NAME in dict(spec.sysctls)
         if is_taken:
             self._note(is_set=False)
         self._is_allowed = spec.manage_sysctls and not is_taken
+
+    @override
+    async def after_table(self, spec: DirectorSpec) -> None:
         self._stranding.clear()
         self.follow(self._virtual_servers)
+
+    def follow_leaving(self, *, has_any: bool) -> bool:
+        """Follow whether a persistent service drains a removed server; return if clients leave it.
+
+        Such a server is healthy, so it gives way to a weight 0 that lets other sessions finish.
+        """
+        self._has_leaving = has_any and not any(
+            share.live and not share.weight
+            for virtual in self._virtual_servers
+            if virtual.spec.persistence
+            for share in virtual.pool.serving().servers
+        )
+        self.follow(())
+        return has_any and read_number(TEMPLATES.name) == 1
 
     def follow(self, changed: Iterable[VirtualServerState]) -> None:
         """Follow the health of the virtual servers that have *changed*."""
@@ -55,10 +75,11 @@ class StickyClients(Component):
                 self._stranding.add(virtual.spec.name)
             else:
                 self._stranding.discard(virtual.spec.name)
-        if bool(self._stranding) is not self._is_set:
-            (finding,) = ensure([_ON if self._stranding else _OFF], set_allowed=True)
+        is_needed = self._is_allowed and (self._has_leaving or bool(self._stranding))
+        if is_needed is not self._is_set:
+            (finding,) = ensure([_ON if is_needed else _OFF], set_allowed=True)
             is_changed = finding.state is State.SET
-            self._note(is_set=is_changed and bool(self._stranding))
+            self._note(is_set=is_changed and is_needed)
             if is_changed and (event := sysctl_event(finding)):
                 self._emit(event)
 
@@ -73,7 +94,7 @@ class StickyClients(Component):
 
     @override
     async def remove(self) -> None:
-        self._stranding.clear()
+        self._is_allowed = False
         self.follow(())
 
 

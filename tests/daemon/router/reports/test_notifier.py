@@ -488,7 +488,8 @@ async def test_another_kind_of_file_is_reported_once_and_left_alone(
         f"FIFO {missing} cannot be used: No such file or directory",
     ]
     assert content(pipe) == "precious"
-    assert [problem.text for problem in bench.notifier.problems()] == bench.problems
+    texts = [f"notify FIFO: {text}" for text in bench.problems]
+    assert [problem.text for problem in bench.notifier.problems()] == texts
     bench.notifier.configure(fifos())
     assert not [*bench.notifier.problems()]
 
