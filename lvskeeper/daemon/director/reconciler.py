@@ -258,6 +258,8 @@ class Reconciler:
         if not self._needs_table(spec):
             return spec
         table = await self.open_table()
+        if table.traits.native_fullnat:  # each service has its own timeout there
+            return spec
         own = {key for virtual in spec.virtual_servers for key in virtual.keys}
         others = await table.foreign() - own - set(self.ownership.state.services)
         return with_idle_timeout(spec, table.client.timeouts().tcp, is_shared=bool(others))
