@@ -204,7 +204,7 @@ async def test_the_next_reload_ends_the_repetition(
     async with site(FakeIpvs(MAINLINE), tmp_path) as here:
         await here.applied(f"global_defs {{\nlvs_timeouts tcp 77\n}}{PLAIN}")
         assert await problems(here, "broke") == ["it broke"]
-        await here.applied(PLAIN)
+        await here.applied(f"global_defs {{\nlvs_manage_sysctls no\n}}{PLAIN}")  # no own timeout
         assert await problems(here, "broke") == []
 
 

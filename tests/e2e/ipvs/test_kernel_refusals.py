@@ -124,7 +124,7 @@ def test_an_address_and_a_sysctl_that_are_missing_are_named(site: Site) -> None:
     assert done.status == ExitStatus.KERNEL, done
     shown, explained = site.query("status").out, site.query("explain", "vs", VIP).out
     for text in ("net.ipv4.ip_forward is 0, not 1: ", "local address fd00::9 on back0: "):
-        assert f"\n- {text}" in done.err
+        assert f"\n- the kernel refuses: {text}" in done.err
         assert f"PROBLEM: the kernel refuses: {text}" in shown
         assert f"PROBLEM: the kernel refuses: {text}" in explained
 

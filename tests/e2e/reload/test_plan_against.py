@@ -286,7 +286,8 @@ async def test_a_director_does_at_a_reload_what_the_plan_says(tmp_path: Path) ->
                 done = await here.applied(new)
                 assert done.operations == len(operations), (new, changes)
                 words = [f"{one.name.lower().replace('new', 'add').replace('del', 'delete')}"
-                         for one in kernel.writes]  # fmt: skip
+                         for one in kernel.writes
+                         if one.name != "SET_CONFIG"]  # fmt: skip
                 assert sorted(word.partition("_")[0] for word in words) == sorted(
                     one.what.partition(" ")[0] for one in operations
                 )

@@ -480,7 +480,9 @@ def test_a_reload_that_waits_for_nft_delays_no_stop(
     fake, hang, asked = tmp_path / "bin/nft", tmp_path / "hang", tmp_path / "asked"
     fake.parent.mkdir()
     fake.write_text(
-        f'#!/bin/sh\n[ -e {hang} ] || exec {nft} "$@"\ndate +%s.%N >>{asked}\nexec sleep 600\n'
+        f'#!/bin/sh\n[ -e {hang} ] || exec {nft} "$@"\n'
+        # The process that reads the firewall waits too, but is no part of the reload
+        f"grep -q firewall /proc/$PPID/comm || date +%s.%N >>{asked}\nexec sleep 600\n"
     )
     fake.chmod(0o755)
     monkeypatch.setenv("PATH", f"{fake.parent}:{os.environ['PATH']}")

@@ -457,9 +457,8 @@ async def test_xdp_that_cannot_load_is_a_problem_while_the_flood_lasts(
     async with running(lab, tmp_path, text()) as here:
         with flooding(lab, VIP4):
             await here.until(problems)
-            assert problems() == [
-                "nftables answers a SYN flood without XDP: /run/lvskeeper/bpf: Permission denied"
-            ]
+            said = "nftables answers a SYN flood without XDP: /run/lvskeeper/bpf: Permission denied"
+            assert problems() == [f"the kernel refuses: {said}"]
             assert ask(lab.client, VIP4, 80).server == PROXIED
             await here.applied(text(head="syn_proxy_xdp no"))
             await here.until(lambda: not problems())

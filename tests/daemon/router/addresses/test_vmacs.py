@@ -28,5 +28,5 @@ def test_a_device_that_stays_wrong_is_reported():
             repairs += manager.repair()
         assert repairs == MAX_REPAIRS
         (refusal,) = manager.problems
-        assert refusal.what == f"make macvlan vrrp.5 on {DEVICE}"
+        assert refusal.text.startswith(f"the kernel refuses: make macvlan vrrp.5 on {DEVICE}: ")
         manager.close()
