@@ -15,8 +15,8 @@ from lvskeeper.core.ipvs.types import TRANSLATING, DestKey, Protocol
 from lvskeeper.core.sync.transfer.ipvs_peers import SyncPeers
 from lvskeeper.units import Address
 
-IDLE_TIMEOUT: Final = 900.0
-"""Seconds in which a connection sends a packet or expires, with the default timeout."""
+SCTP_TIMEOUT: Final = 900
+"""Seconds for which IPVS keeps a silent association; no setting changes that."""
 ROUNDING: Final = 1.5
 """Seconds by which two listings may differ for the same entry."""
 NEXT_BEAT: Final = 1.5
@@ -55,7 +55,7 @@ class Selection(NamedTuple):
 def last_use(entry: ListedConnection, timeouts: Timeouts, now: float) -> float:
     """Return when *entry*, which was just listed, had its last packet or message; rounded down."""
     lifetimes = {Protocol.TCP: timeouts.tcp, Protocol.UDP: timeouts.udp}
-    return now + entry.left - lifetimes.get(entry.protocol, IDLE_TIMEOUT)
+    return now + entry.left - lifetimes.get(entry.protocol, SCTP_TIMEOUT)
 
 
 @final

@@ -28,10 +28,7 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 from lvskeeper.units import Address, format_address, format_duration
 
 DRAIN_TIMEOUT: Final = 3600.0
-"""Seconds. Longest time that a LIP waits for its connections to end.
-
-IPVS forgets a connection 900 s after its last packet, so what is left after this hour is in use.
-"""
+"""Seconds. Longest time that a LIP waits for its connections to end."""
 
 UNCOUNTED_DRAIN_TIMEOUT: Final = 900.0
 """Seconds that a LIP waits if its connections cannot be counted.

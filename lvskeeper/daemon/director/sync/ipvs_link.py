@@ -19,12 +19,7 @@ from lvskeeper.core.ipvs.sync_messages import (
     encode_connections,
 )
 from lvskeeper.core.ipvs.types import TRANSLATING, DestKey
-from lvskeeper.core.sync.ownership.ipvs_transfer import (
-    IDLE_TIMEOUT,
-    IpvsTransfer,
-    Selection,
-    last_use,
-)
+from lvskeeper.core.sync.ownership.ipvs_transfer import IpvsTransfer, Selection, last_use
 from lvskeeper.daemon.director.sync.service_lookup import ServiceLookup
 from lvskeeper.daemon.director.sync.tracked_connections import read_split
 from lvskeeper.daemon.specs.director import DirectorSpec
@@ -52,12 +47,12 @@ class IpvsLink:
         self._socket = SyncSocket(daemon)
         self._transfer = IpvsTransfer(secrets.randbits(64), count_packets(), time.monotonic())
         self._closed = False
-        self._cut_at = -inf
+        self._partial_until = -inf
 
     @property
     def is_partial(self) -> bool:
         """Whether a peer may lack idle connections, because their listing took too long."""
-        return time.monotonic() < self._cut_at + IDLE_TIMEOUT
+        return time.monotonic() < self._partial_until
 
     @property
     def works(self) -> bool | None:
@@ -101,7 +96,9 @@ class IpvsLink:
             return
         found = await asyncio.to_thread(list, self._selected(selection, spec, timeouts))
         if not self._closed:
-            self._cut_at = began if time.monotonic() - began >= FILL_TIMEOUT else -inf
+            is_cut = time.monotonic() - began >= FILL_TIMEOUT
+            # By then, each connection has sent a packet, or has expired.
+            self._partial_until = began + timeouts.tcp if is_cut else -inf
             messages = encode_connections(self.daemon.sync_id, found)
             await asyncio.to_thread(self._socket.send_slowly, messages)
             transfer.on_sent(selection.nodes, time.monotonic())

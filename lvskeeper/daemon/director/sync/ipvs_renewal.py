@@ -16,6 +16,7 @@ from lvskeeper.core.ipvs.types import DestKey, Protocol
 from lvskeeper.core.sync.bypass.removed_servers import has_server
 from lvskeeper.core.sync.bypass.renewal import Plan, Sighting, short_lived
 from lvskeeper.core.sync.exchange import Exchange
+from lvskeeper.core.sync.ownership.ipvs_transfer import SCTP_TIMEOUT
 from lvskeeper.core.sync.transfer.resends import refresh_pause
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
@@ -44,8 +45,6 @@ SHARE, LONGEST_PAUSE = 0.2, 20.0
 """A slow pass lengthens the next pause, up to so many seconds."""
 RETRY_INTERVAL: Final = 10.0
 """Seconds between two attempts after a failure."""
-SCTP_TIMEOUT: Final = 900
-"""Seconds; IPVS has no setting for it."""
 
 
 @final
