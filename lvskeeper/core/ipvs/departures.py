@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from math import inf
 from typing import Final, final
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from lvskeeper.core.ipvs.types import Destination, DestKey, Protocol, ServiceKey
 
@@ -21,12 +21,28 @@ SORRY_TIMEOUT: Final = RESET_DELAY
 MEMORY: Final = 300.0
 """Seconds after a reset in which late clients get one too, and a backup may take over."""
 PROBE_INTERVAL: Final = 15.0
-"""Seconds between two probes of a draining server; ``ufw limit`` allows five in 30 s."""
+"""Seconds between two probes of a server; ``ufw limit`` allows five in 30 s."""
 
 
 def reset_delay(service: ServiceKey) -> float:
     """Return the seconds from the failure of a server to the reset of its clients."""
     return 0.0 if service.protocol is Protocol.UDP else RESET_DELAY
+
+
+@final
+class Probes(Struct):
+    """The probes of a server's own port. One that has gone cannot end its connections itself."""
+
+    due_at: float = -inf
+    silent_since: float = inf
+    """When the first of the probes began that it has left unanswered."""
+    has_gone: bool = False
+
+    def note(self, began: float, *, answers: bool) -> None:
+        """Note the result of a probe."""
+        self.due_at = began + PROBE_INTERVAL
+        self.silent_since = inf if answers else min(self.silent_since, began)
+        self.has_gone = began - self.silent_since >= RESET_DELAY
 
 
 @final
@@ -38,9 +54,9 @@ class Departure(Struct):
     connections: int
     drains_until: float = -inf
     reset_at: float = inf
-    silent_since: float = inf
-    """When the first of the probes began that a draining server has left unanswered."""
-    probe_at: float = inf
+    delay: float | None = None
+    """Seconds for which another server must be there before the reset, unless its time is fixed."""
+    probes: Probes = field(default_factory=Probes)
 
     @property
     def drains(self) -> bool:
@@ -70,7 +86,7 @@ class Departures:
         self, service: ServiceKey, server: Destination, connections: int, now: float, limit: float
     ) -> Departure:
         """Let a healthy *server* keep its *connections* for at most *limit* seconds."""
-        departure = Departure(server._replace(weight=0), connections, now + limit, probe_at=now)
+        departure = Departure(server._replace(weight=0), connections, now + limit)
         self._by_service.setdefault(service, {})[server.key] = departure
         return departure
 
@@ -81,6 +97,21 @@ class Departures:
         else:
             departure = Departure(server._replace(weight=0), 0, reset_at=at)
             self._by_service.setdefault(service, {})[server.key] = departure
+
+    def reset_if_replaced(self, service: ServiceKey, server: Destination) -> None:
+        """Let a failed *server* leave the table. :meth:`follow` gives its reset a time."""
+        departure = Departure(server._replace(weight=0), 0, delay=reset_delay(service))
+        self._by_service.setdefault(service, {})[server.key] = departure
+
+    def follow(self, service: ServiceKey, now: float, *, has_server: bool) -> None:
+        """Note whether *service* has a server for new clients.
+
+        Without one, a reset gains nothing, and the checks may be wrong about all servers.
+        """
+        for departure in self.of(service).values():
+            if departure.delay is not None and now < departure.reset_at:
+                due_at = min(departure.reset_at, now + departure.delay)
+                departure.reset_at = due_at if has_server else inf
 
     def forget(self, service: ServiceKey, server: DestKey) -> None:
         """Do nothing more for *server*: it is back, or has no clients left."""
@@ -96,11 +127,3 @@ class Departures:
                 self.forget(service, departure.destination.key)
             elif now >= departure.reset_at:
                 yield service, departure.destination
-
-
-def on_probe(departure: Departure, began: float, *, answers: bool) -> None:
-    """Note a probe of a draining server. One that has gone cannot end its connections itself."""
-    departure.probe_at = began + PROBE_INTERVAL
-    departure.silent_since = inf if answers else min(departure.silent_since, began)
-    if began - departure.silent_since >= RESET_DELAY:
-        departure.drains_until = began

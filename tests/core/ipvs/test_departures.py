@@ -1,6 +1,6 @@
 """When the clients of a server that has left are reset."""
 
-from lvskeeper.core.ipvs.departures import MEMORY, PROBE_INTERVAL, RESET_DELAY, Departures, on_probe
+from lvskeeper.core.ipvs.departures import MEMORY, RESET_DELAY, Departures, Probes
 from lvskeeper.core.ipvs.types import Destination, DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
@@ -17,12 +17,22 @@ def test_a_reset_is_due_from_its_time_and_is_then_forgotten():
     assert not departures
 
 
-def test_only_an_unbroken_silence_ends_a_drain():
-    departures = Departures()
-    draining = departures.drain(SERVICE, SERVER, 1, 0.0, 3600.0)
+def test_only_an_unbroken_silence_shows_that_a_server_has_gone():
+    probes = Probes(due_at=0.0)
     for answers in (False, False, True, False, False):
-        on_probe(draining, draining.probe_at, answers=answers)
-    assert draining.drains_until == 3600.0
-    on_probe(draining, draining.probe_at, answers=False)
-    assert draining.drains_until == 3 * PROBE_INTERVAL + RESET_DELAY
-    assert [*departures.to_reset(3599.0)] == []
+        probes.note(probes.due_at, answers=answers)
+        assert not probes.has_gone
+    probes.note(probes.due_at, answers=False)
+    assert probes.has_gone
+
+
+def test_the_delay_of_a_reset_counts_only_while_another_server_is_there():
+    departures = Departures()
+    departures.reset_if_replaced(SERVICE, SERVER)
+    departures.follow(SERVICE, 0.0, has_server=True)
+    departures.follow(SERVICE, 1.0, has_server=False)
+    assert [*departures.to_reset(1000.0)] == []
+    departures.follow(SERVICE, 1000.0, has_server=True)
+    departures.follow(SERVICE, 1010.0, has_server=True)
+    assert [*departures.to_reset(999.9 + RESET_DELAY)] == []
+    assert len([*departures.to_reset(1000.0 + RESET_DELAY)]) == 1

@@ -31,6 +31,8 @@ DIRECTOR, STAYS, LEAVES, SORRY = 1, 21, 22, 23
 CHECK = "TCP_CHECK {\nconnect_port 7\nconnect_timeout 1\nretry 0\n}"
 UNTRACKED = [it for it in SERVICES if it.method != "FNAT" and not it.keyword]
 NAT = Service("NAT", "TCP", "", 4)
+UDP = Service("NAT", "UDP", "", 4)
+DR = Service("DR", "TCP", "", 4)
 
 
 class Sessions(Site):
@@ -98,7 +100,10 @@ class Sessions(Site):
         return self.director.run(line, check=False)
 
     def power_off(self, number):
-        drops = "chain c { type filter hook prerouting priority 0; policy drop; }"
+        self.drop(number, "")
+
+    def drop(self, number, match):
+        drops = f"chain c {{ type filter hook prerouting priority 0; {match} drop; }}"
         self.hosts[number].run(["nft", f"table inet off {{ {drops}; }}"])
 
     def table(self):
@@ -149,6 +154,13 @@ def wait_for_resets(sessions):
     for sock in of("TCP", sessions):
         with pytest.raises(ConnectionResetError):
             sock.recv(1)
+
+
+def stays_silent(sock, seconds=RESET_DELAY + 10):
+    sock.settimeout(seconds)
+    with pytest.raises(TimeoutError):
+        sock.recv(1)
+    sock.settimeout(LIMIT)
 
 
 def test_a_removed_server_keeps_its_connections_until_its_time_is_over(tmp_path):
@@ -202,11 +214,51 @@ def test_a_written_keyword_keeps_the_connections_of_a_server_that_only_fails_its
         site.wait_for_servers()
         (sock,) = site.held_at(LEAVES).values()
         site.checked[LEAVES].close()
-        sock.settimeout(RESET_DELAY + 10)
-        with pytest.raises(TimeoutError):
-            sock.recv(1)
+        stays_silent(sock)
         site.open_check(LEAVES)
         assert talk(sock) == LEAVES
+
+
+@pytest.mark.parametrize("lines", ["", "inhibit_on_failure"])
+def test_nobody_is_reset_while_all_servers_fail_their_checks(tmp_path, lines):
+    with Sessions(tmp_path, [NAT, UDP], lines).running() as site:
+        site.wait_for_servers()
+        sessions = site.held_at(LEAVES)
+        site.checked[STAYS].close()
+        site.daemon.wait_for("real_server_down")
+        site.checked[LEAVES].close()
+        stays_silent(sessions[NAT])
+        if lines:
+            assert talk(sessions[UDP]) == LEAVES
+        mark = time.monotonic()
+        site.open_check(STAYS)  # the other one gets its 30 s again
+        site.daemon.wait_for("real_server_up", since=mark)
+        stays_silent(sessions[NAT], 5)
+        site.open_check(LEAVES)
+        assert talk(sessions[NAT]) == LEAVES
+
+
+def test_an_inhibited_server_keeps_its_connections_if_only_the_port_of_its_check_is_silent(
+    tmp_path,
+):
+    with Sessions(tmp_path, [NAT], "inhibit_on_failure").running() as site:
+        site.wait_for_servers()
+        (sock,) = site.held_at(LEAVES).values()
+        site.drop(LEAVES, "tcp dport 7")
+        stays_silent(sock, RESET_DELAY + 20)
+        assert site.daemon.events("real_server_down")
+        assert talk(sock) == LEAVES
+
+
+def test_a_server_whose_firewall_stops_only_the_probes_at_the_vip_keeps_its_connections(tmp_path):
+    with Sessions(tmp_path, [DR], "persistence_timeout 600\ndrain_timeout 1").running() as site:
+        wait_until(lambda: site.ask(OUTSIDE, DR)[0] in site.listed)
+        server = talk(sock := site.connect(DR))
+        others = f"ip saddr != {sock.getsockname()[0]} ip daddr {DR.vip}"
+        site.drop(server, others)
+        wait_until(lambda: site.ask(OUTSIDE, DR)[0] != server, limit=300, pause=2)
+        stays_silent(sock, 10)
+        assert talk(sock) == server
 
 
 def test_a_drain_goes_on_after_a_restart_and_ends_when_its_server_is_switched_off(tmp_path):
@@ -283,7 +335,7 @@ def test_an_idle_session_outlives_the_keepalive_only_where_that_is_safe(tmp_path
         (entry,) = (line for line in entries if f" {sock.getsockname()[1]:04X} " in line)
         assert int(entry.split()[-1]) > 7200
 
-        site.services = [NAT, Service("DR", "TCP", "", 4)]
+        site.services = [NAT, DR]
         site.reload(STAYS)
         assert timeout() == 900
         site.services = [NAT]

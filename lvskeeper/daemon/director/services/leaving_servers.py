@@ -4,26 +4,26 @@ This is the shell around :mod:`lvskeeper.core.ipvs.departures`.
 """
 
 import contextlib
-import errno
 import time
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping
 from itertools import islice
+from math import inf
 from typing import Final, final, override
 
 from msgspec.structs import replace
 
-from lvskeeper.core.health.spec import CheckKind, CheckSpec, ProbeResult
-from lvskeeper.core.ipvs.departures import (
-    SORRY_TIMEOUT,
-    Departure,
-    Departures,
-    on_probe,
-    reset_delay,
-)
+from lvskeeper.core.health.spec import CheckKind, CheckSpec
+from lvskeeper.core.ipvs.departures import SORRY_TIMEOUT, Departure, Departures, Probes
 from lvskeeper.core.ipvs.expiry import SINCE_LINUX
 from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Protocol, ServiceKey
+from lvskeeper.core.redispatch.weights import Doubt
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key, with_draining
+from lvskeeper.daemon.director.services.inhibited_servers import (
+    InhibitedServers,
+    has_failed,
+    is_unanswered,
+)
 from lvskeeper.daemon.director.services.sticky_clients import StickyClients
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
 from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec
@@ -60,10 +60,7 @@ class LeavingServers(Component):
         self.departures = Departures()
         self._names: dict[ServiceKey, str] = {}
         """The virtual server of each service that has departures."""
-        self._inhibited: set[str] = set()
-        """The virtual servers that keep a failed server in the table."""
-        self._gone: list[tuple[ServiceKey, Destination]] = []
-        """Those of their failed servers whose clients must be reset."""
+        self._inhibited = InhibitedServers(virtual_servers)
         self._sticky: Final = sticky
         self._works = self._may_reset = False
         virtual_servers.complete_entries = self._with_leaving
@@ -102,12 +99,14 @@ class LeavingServers(Component):
 
     @override
     async def close(self) -> None:
-        self.departures, self._inhibited, self._gone = Departures(), set(), []
+        self.departures, self._inhibited = Departures(), InhibitedServers(self._virtual_servers)
 
     def views(self) -> tuple[LeavingView, ...]:
         """Return the servers that are being drained."""
         now, found = time.monotonic(), dict[tuple[str, str], LeavingView]()
         for service, departure in self._draining():
+            if departure.drains_until == inf:
+                continue  # a suspect, which may return
             names = self._names[service], str(departure.destination.key)
             others = found[names].connections if names in found else 0
             left = max(0.0, departure.drains_until - now)
@@ -116,7 +115,7 @@ class LeavingServers(Component):
 
     def to_reset(self) -> list[tuple[ServiceKey, Destination]]:
         """Return the servers whose clients must be reset now."""
-        return [*self.departures.to_reset(time.monotonic()), *self._gone]
+        return [*self.departures.to_reset(time.monotonic()), *self._inhibited.gone]
 
     def draining_servers(self) -> set[DestKey]:
         """Return the servers that only keep their open connections."""
@@ -138,11 +137,9 @@ class LeavingServers(Component):
         """Return the *wanted* services with their draining servers; *before* is the table now."""
         if not (self._works or self.departures):
             return wanted
+        now = time.monotonic()
         if self._may_reset and any(real.inhibit_on_failure for real in virtual.spec.real_servers):
-            self._inhibited.add(virtual.spec.name)
-            # A server that is about to get clients again must not have them reset.
-            self._gone = [(service, it) for service, it in self._gone if service not in wanted]
-            self._gone += self._gone_of(virtual, time.monotonic())
+            self._inhibited.follow(virtual, now, has_server=any(map(_has_server, wanted.values())))
         for service, entry in wanted.items():
             present = before[service].destinations if service in before else {}
             known = self.departures.of(service)
@@ -154,6 +151,7 @@ class LeavingServers(Component):
             self._continue(virtual, service, entry.destinations, configured)
             if leaving and self._works:
                 self._begin(virtual, service, (present[key] for key in leaving), configured)
+            self.departures.follow(service, now, has_server=_has_server(entry))
             draining = [it.destination for it in self.departures.of(service).values() if it.drains]
             if draining:
                 wanted[service] = with_draining(entry, draining)
@@ -172,8 +170,11 @@ class LeavingServers(Component):
             spec, server = configured.get(key), departure.destination
             if key in wanted:
                 self.departures.forget(service, key)
-            elif departure.drains and spec is not None and _has_failed(virtual, spec):
+            elif departure.drains and spec is not None and has_failed(virtual, spec):
                 self._reset(service, server, spec, now)
+            elif departure.drains_until == inf and not _is_in_doubt(virtual, spec):
+                self.departures.forget(service, key)
+                self._drain(virtual, service, server, departure.connections, now)
             elif departure.drains and now >= departure.drains_until:
                 self.departures.forget(service, key)
                 if departure.connections:
@@ -193,7 +194,7 @@ class LeavingServers(Component):
         drained = self._virtual_servers.drained(virtual.spec)
         for server in leaving:
             spec, connections = configured.get(server.key), counts.get(server.key, 0)
-            if spec is not None and _has_failed(virtual, spec):
+            if spec is not None and has_failed(virtual, spec):
                 # Connections that came from the peer by conntrackd are not in IPVS.
                 if connections or self._director.spec.state_sync:
                     self._reset(service, server, spec, now)
@@ -201,6 +202,9 @@ class LeavingServers(Component):
                 # Its order has reached its deadline. An order moves the flows of UDP itself.
                 if connections and service.protocol is not Protocol.UDP:
                     self._end(virtual, service, server, now)
+            elif connections and _is_in_doubt(virtual, spec):
+                self.departures.drain(service, server, connections, now, inf)
+                self._sticky.follow_leaving(has_any=True)
             elif connections:
                 self._drain(virtual, service, server, connections, now)
 
@@ -233,10 +237,12 @@ class LeavingServers(Component):
         self, service: ServiceKey, server: Destination, spec: RealServerSpec, now: float
     ) -> None:
         """Reset the clients of a failed *server* at the time of its *spec*, or at the usual one."""
-        delay = spec.reset_after
-        if delay is None and self._may_reset and not spec.keeps_clients:
-            delay = reset_delay(service)
-        self.departures.reset(service, server, None if delay is None else now + delay)
+        if spec.reset_after is not None:
+            self.departures.reset(service, server, now + spec.reset_after)
+        elif self._may_reset and not spec.keeps_clients:
+            self.departures.reset_if_replaced(service, server)
+        else:
+            self.departures.forget(service, server.key)
 
     def _end(
         self, virtual: VirtualServerState, service: ServiceKey, server: Destination, now: float
@@ -254,7 +260,7 @@ class LeavingServers(Component):
 
     async def _poll(self) -> None:
         now = time.monotonic()
-        self._follow_inhibited(now)
+        self._inhibited.update(now)
         draining = [
             (service, departure, virtual)
             for service, departure in self._draining()
@@ -266,7 +272,8 @@ class LeavingServers(Component):
         has_ended = False
         for service, departure, virtual in draining:
             departure.connections = counts[service].get(departure.destination.key, 0)
-            if not departure.connections or (holds_sticky and virtual.spec.persistence):
+            is_held = holds_sticky and virtual.spec.persistence and departure.drains_until < inf
+            if is_held or departure.probes.has_gone or not departure.connections:
                 departure.drains_until = now
             if now >= departure.drains_until:
                 self._virtual_servers.mark_changed(virtual.spec.name)
@@ -276,53 +283,31 @@ class LeavingServers(Component):
         if has_ended:
             await self._flush()
 
-    def _follow_inhibited(self, now: float) -> None:
-        virtuals = filter(None, map(self._virtual_servers.get, self._inhibited))
-        down = [it for it in virtuals if not all(state.up for state in it.pool.servers.values())]
-        self._inhibited = {virtual.spec.name for virtual in down}
-        self._gone = [gone for virtual in down for gone in self._gone_of(virtual, now)]
-
-    def _gone_of(
-        self, virtual: VirtualServerState, now: float
-    ) -> Iterator[tuple[ServiceKey, Destination]]:
-        """Yield the failed servers with ``inhibit_on_failure`` that cannot serve their clients.
-
-        A machine that answers serves or ends its connections itself, as that keyword intends.
-        """
-        for spec, state in zip(
-            virtual.spec.real_servers, virtual.pool.servers.values(), strict=True
-        ):
-            if not spec.inhibit_on_failure or spec.keeps_clients or not _has_failed(virtual, spec):
-                continue
-            is_silent = all(_is_unanswered(it.last) for it in state.checkers if it.last)
-            for service in virtual.spec.keys:
-                is_due = spec.reset_after is None and now - state.since >= reset_delay(service)
-                if is_due and (is_silent or service.protocol is Protocol.UDP):
-                    yield service, Destination(spec.key_in(service), spec.forward, 0)
-
     async def _probe(self) -> None:
-        """Probe the draining servers: one that is switched off cannot end its connections."""
-        now, due = time.monotonic(), dict[DestKey, list[Departure]]()
-        for service, departure in self._draining():
-            key = departure.destination.key
-            if now >= departure.probe_at and key.port and service.protocol is Protocol.TCP:
-                due.setdefault(key, []).append(departure)
+        """Probe the servers that keep connections, and of which no check says enough."""
+        now, due = time.monotonic(), dict[DestKey, list[Probes]]()
+        draining = (
+            (departure.destination.key, departure.probes)
+            for service, departure in self._draining()
+            if service.protocol is Protocol.TCP and departure.drains_until < inf
+        )
+        for key, probes in (*draining, *self._inhibited.probes.items()):
+            if now >= probes.due_at and key.port:
+                due.setdefault(key, []).append(probes)
         if chosen := [*islice(due, MAX_PROBES)]:
-            probes = (
+            checks = (
                 CheckSpec(CheckKind.TCP, *key, PROBE_TIMEOUT, half_open=True) for key in chosen
             )
-            for key, result in zip(chosen, await run_checks(probes, {}), strict=True):
-                for departure in due[key]:
-                    on_probe(departure, now, answers=not _is_unanswered(result))
+            for key, result in zip(chosen, await run_checks(checks, {}), strict=True):
+                for probes in due[key]:
+                    probes.note(now, answers=not is_unanswered(result))
 
 
-def _has_failed(virtual: VirtualServerState, server: RealServerSpec) -> bool:
-    """Return whether a check has failed; a server that waits for its first result has not."""
-    state = virtual.pool.servers[server_key(server)]
-    if state.up:
-        return False
-    return any(checker.last and not checker.last.ok for checker in state.checkers)
+def _has_server(entry: Entry) -> bool:
+    return any(server.weight for server in entry.destinations.values())
 
 
-def _is_unanswered(result: ProbeResult) -> bool:
-    return result.errno in {errno.ETIMEDOUT, errno.EHOSTUNREACH}
+def _is_in_doubt(virtual: VirtualServerState, server: RealServerSpec | None) -> bool:
+    """Return whether *server* is only silent at the VIP, where a firewall may stop just probes."""
+    failure = server and virtual.redispatch.unresponsive.get(server_key(server))
+    return failure is not None and failure.doubt is Doubt.NOT_AT_VIP
