@@ -246,16 +246,6 @@ def test_sticky_sessions_at_a_fail_over(tmp_path):
         assert {client: visit(hosts, 81, client) for client in reversed(hashed)} == hashed
 
 
-def assert_stalls(hosts, connection):
-    """Its request has no answer yet when later clients have had theirs."""
-    connection.sock.sendall(REQUEST)
-    for _ in range(10):
-        visit(hosts)
-    connection.sock.setblocking(False)
-    with pytest.raises(BlockingIOError):
-        connection.sock.recv(1)
-
-
 def test_sorry_server(hosts, tmp_path):
     (text,) = configurations(page("guides/sorry-server"))
     steady = variant(text, 81, "quorum 2", "weight 2\nquorum 4\nhysteresis 1")
@@ -272,19 +262,17 @@ def test_sorry_server(hosts, tmp_path):
         switch(daemon, servers["23"], up=False, services=4)
         expect(dict.fromkeys((80, 81, 82, 83), ("21", "22")))
         opened = [Connection(hosts, port) for port in (80, 82) for _ in range(2)]
-        kept, cut = (one for one in opened if one.server == "21")
+        inhibited, draining = (one for one in opened if one.server == "21")
         switch(daemon, servers["22"], up=False, services=4)
         expect({80: ["30"], 81: ["30"], 82: ["30"], 83: ["21"]})
-        assert kept.ask() == "21"
-        assert_stalls(hosts, cut)
+        assert inhibited.ask() == draining.ask() == "21"
         states = re.findall(rf"(?m)^tcp {VIP}:8[03] +(\w+)", command("status").stdout)
         assert states == ["SORRY", "WEAK"]
         assert_as_shown("guides/sorry-server", command)
         sorry = [Connection(hosts, port) for port in (80, 82)]
         switch(daemon, servers["22"], up=True, services=4)
         expect({80: ["21", "22"], 81: ["30"], 82: ["21", "22"]})
-        assert sorry[0].ask() == "30"
-        assert_stalls(hosts, sorry[1])
+        assert sorry[0].ask() == sorry[1].ask() == "30"
         switch(daemon, servers["23"], up=True, services=4)
         expect({80: REAL, 81: REAL})
         assert command("drain", "192.0.2.23").returncode == 0

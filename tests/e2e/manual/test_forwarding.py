@@ -41,7 +41,15 @@ def set_up_tunnel(host, number):
 
 
 def daemon_of(network, method, folder):
-    return Daemon(network["one"], ROOT / f"conf/forwarding/{method}.conf", folder)
+    file = (ROOT / f"conf/forwarding/{method}.conf").copy_into(folder.parent)
+    return Daemon(network["one"], file, folder)
+
+
+def add_check_vip(daemon):
+    """The guides offer that keyword for a diagnosis."""
+    text = daemon.file.read_text().replace("lb_kind", "check_vip\nlb_kind")
+    daemon.file.write_text(text)
+    daemon.wait_for("reload_applied", since=daemon.reload(), timeout=60)
 
 
 def doctor(network, method):
@@ -73,6 +81,9 @@ def test_direct_routing(network, tmp_path):
         assert_as_shown("guides/dr", command_of(network["one"], daemon))
         mark = time.monotonic()
         network["near1"].ip("address del 192.0.2.10/32 dev lo")
+        daemon.wait_for("real_server_suspect", since=mark, timeout=60, real_server="192.0.2.21:80")
+        assert answers(network["client"], VIPS[0], ["near2"]).keys() == {"near2"}
+        add_check_vip(daemon)
         lost = daemon.wait_for("vip_unanswered", since=mark, timeout=60)
         assert "192.0.2.21" in lost.fields["real_server"]
         assert "does not have the virtual address" in lost.fields["cause"]
@@ -102,6 +113,7 @@ def test_tunnels(network, tmp_path):
             for one in doctor(network, "tun")
             if one["topic"] == "real servers" and one["verdict"] != "ok"
         ]
+        add_check_vip(daemon)
         mark = time.monotonic()
         network["far1"].ip("link set tunl0 down")
         set_sysctls(network["far2"].name, {"ipv4/conf/tunl0/rp_filter": "1"})
