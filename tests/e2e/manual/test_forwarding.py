@@ -11,6 +11,7 @@ from support.networks.forwarding_net import (
     FAR,
     VIPS,
     answers,
+    ask,
     block,
     forwarding_network,
     set_up_direct,
@@ -81,8 +82,8 @@ def test_direct_routing(network, tmp_path):
         assert_as_shown("guides/dr", command_of(network["one"], daemon))
         mark = time.monotonic()
         network["near1"].ip("address del 192.0.2.10/32 dev lo")
-        daemon.wait_for("real_server_suspect", since=mark, timeout=60, real_server="192.0.2.21:80")
-        assert answers(network["client"], VIPS[0], ["near2"]).keys() == {"near2"}
+        daemon.wait_for("problem_began", since=mark, timeout=60, subject="192.0.2.21:80")
+        assert all(ask(network["client"], "192.0.2.10") for _ in range(6))
         add_check_vip(daemon)
         lost = daemon.wait_for("vip_unanswered", since=mark, timeout=60)
         assert "192.0.2.21" in lost.fields["real_server"]
