@@ -161,6 +161,7 @@ class Troubles:
         self.write()
 
     def a_process_dies(self):
+        wait_until(self.last_lines_are_true, pause=0.5)  # lines that wait would die with it
         mark, role = time.monotonic(), self.rng.choice(["director", "router"])
         self.first.daemon.end(self.first.daemon.role(role))
         self.first.wait_for("role_revived", since=mark)
