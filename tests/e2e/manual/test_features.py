@@ -78,8 +78,14 @@ def test_syn_flood(hosts, tmp_path):
         director(hosts["one"], tmp_path, "syn-flood") as (daemon, command),
         inside(hosts["client"].name, lambda: socket.socket(*raw)) as sock,
     ):
-        for packet in flood:
-            sock.sendto(packet, (VIP, 0))
+
+        def is_flooded():
+            """`FLOOD` needs more than one look at the cookies that get no answer."""
+            for packet in flood:
+                sock.sendto(packet, (VIP, 0))
+            return "FLOOD" in command("status", "vs").stdout
+
+        wait_until(is_flooded)
         daemon.wait_for("syn_cookies_on")
         assert_as_shown("guides/syn-flood", command)
         assert single_requests.ask(hosts["client"], VIP, 443).server == "far1"
