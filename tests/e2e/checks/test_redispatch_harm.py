@@ -25,6 +25,7 @@ from support.traffic.redispatch_scenarios import (
 from lvskeeper.core.fullnat.timed_sets import MAX_ELEMENTS
 from lvskeeper.core.ipvs.segments import bare_segment
 from lvskeeper.core.ipvs.types import DestKey
+from lvskeeper.core.redispatch.budget import WINDOW
 from lvskeeper.core.redispatch.rules import ALIVE_TIMEOUT, TABLE
 from lvskeeper.lab.vm.kernels import inside_vm
 from lvskeeper.units import parse_address
@@ -230,6 +231,7 @@ def test_reloads_keep_suspects_and_waiting_clients(tmp_path):
         assert "pending" not in lab.director.run(["nft", "list", "ruleset"]).stdout
 
         service.servers[0].recover()
+        await asyncio.sleep(WINDOW)  # no reload renews the budget, which the first failure has used
         await reload(daemon, text)
         await moves("refuses")(service, daemon, lab)
         return visits
