@@ -81,7 +81,9 @@ async def test_a_flood_of_refusals_causes_few_probes(tmp_path: Path) -> None:
             run("nft -f -", data=STAND_IN.replace(":8080", ":82"))
             async with site(FakeIpvs(MAINLINE), tmp_path) as here:
                 check = "TCP_CHECK {\nconnect_port 81"
-                await here.applied(TEXT.replace(" 81 ", " 82 ").replace("TCP_CHECK {", check))
+                # With `redispatch`, the probes go to the port of the clients
+                text = TEXT.replace("retry 2\n", "retry 2\nredispatch no\n")
+                await here.applied(text.replace(" 81 ", " 82 ").replace("TCP_CHECK {", check))
                 tally = here.director._reconciler.health.tally
                 await here.until(lambda: tally.kinds)
                 await asyncio.to_thread(knock, sender, 50_000, 10_000)
