@@ -231,7 +231,7 @@ def test_reloads_keep_suspects_and_waiting_clients(tmp_path):
         assert "pending" not in lab.director.run(["nft", "list", "ruleset"]).stdout
 
         service.servers[0].recover()
-        await asyncio.sleep(WINDOW)  # no reload renews the budget, which the first failure has used
+        await service.visits(WINDOW, rate=1)  # no reload renews the budget, which is used up
         await reload(daemon, text)
         await moves("refuses")(service, daemon, lab)
         return visits

@@ -256,7 +256,7 @@ def test_a_server_whose_firewall_stops_only_the_probes_at_the_vip_keeps_its_conn
         server = talk(sock := site.connect(DR))
         others = f"ip saddr != {sock.getsockname()[0]} ip daddr {DR.vip}"
         site.drop(server, others)
-        wait_until(lambda: site.ask(OUTSIDE, DR)[0] != server, limit=300, pause=2)
+        wait_until(lambda: site.ask(OUTSIDE, DR)[0] != server, limit=5 * LIMIT, pause=2)
         stays_silent(sock, 10)
         assert talk(sock) == server
 

@@ -18,6 +18,7 @@ from support.networks.forwarding_net import (
     shell,
 )
 from support.paths import ROOT
+from support.waiting import LIMIT
 
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import set_sysctls
@@ -50,7 +51,7 @@ def add_check_vip(daemon):
     """The guides offer that keyword for a diagnosis."""
     text = daemon.file.read_text().replace("lb_kind", "check_vip\nlb_kind")
     daemon.file.write_text(text)
-    daemon.wait_for("reload_applied", since=daemon.reload(), timeout=60)
+    daemon.wait_for("reload_applied", since=daemon.reload(), timeout=LIMIT)
 
 
 def doctor(network, method):
@@ -82,14 +83,14 @@ def test_direct_routing(network, tmp_path):
         assert_as_shown("guides/dr", command_of(network["one"], daemon))
         mark = time.monotonic()
         network["near1"].ip("address del 192.0.2.10/32 dev lo")
-        daemon.wait_for("problem_began", since=mark, timeout=60, subject="192.0.2.21:80")
+        daemon.wait_for("problem_began", since=mark, timeout=LIMIT, subject="192.0.2.21:80")
         assert all(ask(network["client"], "192.0.2.10") for _ in range(6))
         add_check_vip(daemon)
-        lost = daemon.wait_for("vip_unanswered", since=mark, timeout=60)
+        lost = daemon.wait_for("vip_unanswered", since=mark, timeout=LIMIT)
         assert "192.0.2.21" in lost.fields["real_server"]
         assert "does not have the virtual address" in lost.fields["cause"]
         shell(network["near1"], lost.fields["command"])
-        daemon.wait_for("real_server_up", since=mark, timeout=60)
+        daemon.wait_for("real_server_up", since=mark, timeout=LIMIT)
         set_sysctls(network["near2"].name, {"ipv4/conf/all/arp_ignore": "0"})
         found = [one["text"] for one in doctor(network, "dr")]
         assert any("192.0.2.22 answers ARP requests for 192.0.2.10" in text for text in found)
@@ -121,11 +122,11 @@ def test_tunnels(network, tmp_path):
         network["far2"].ip("route replace default via 198.51.100.254")
         for address, cause in (("198.51.100.21", "no device"), ("198.51.100.22", "rp_filter")):
             lost = daemon.wait_for(
-                "vip_unanswered", since=mark, timeout=60, real_server=f"{address}:80"
+                "vip_unanswered", since=mark, timeout=LIMIT, real_server=f"{address}:80"
             )
             assert cause in lost.fields["cause"]
         set_sysctls(network["far2"].name, {"ipv4/conf/tunl0/rp_filter": "0"})
-        daemon.wait_for("real_server_up", since=mark, timeout=60, real_server="198.51.100.22:80")
+        daemon.wait_for("real_server_up", since=mark, timeout=LIMIT, real_server="198.51.100.22:80")
         found = [one["text"] for one in doctor(network, "tun")]
         assert any("uploads through the tunnel to 198.51.100.2" in text for text in found)
 
