@@ -307,7 +307,7 @@ class RouterView(Struct, frozen=True):
 
     @property
     def holders(self) -> tuple[Holder, ...]:
-        """What tells whether the clients of a virtual server come to this director."""
+        """What shows whether the clients of a virtual server come to this director."""
         return tuple(Holder(instance.addresses, instance.held) for instance in self.instances)
 
 

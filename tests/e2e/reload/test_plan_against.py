@@ -285,6 +285,7 @@ async def test_a_director_does_at_a_reload_what_the_plan_says(tmp_path: Path) ->
                 kernel.writes.clear()
                 done = await here.applied(new)
                 assert done.operations == len(operations), (new, changes)
+                # The idle timeout depends on the running kernel, so no plan has it
                 words = [f"{one.name.lower().replace('new', 'add').replace('del', 'delete')}"
                          for one in kernel.writes
                          if one.name != "SET_CONFIG"]  # fmt: skip
