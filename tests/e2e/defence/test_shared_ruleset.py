@@ -86,7 +86,7 @@ def test_a_saved_ruleset_loads_and_its_stale_tables_are_replaced(director):
     # At a boot and later, with a file that needs no table
     assert daemon.stop() == 0
     load(director, saved)
-    daemon.file.write_text(TEXT)
+    daemon.file.write_text(TEXT.replace("lb_algo rr", "lb_algo rr\nredispatch no"))
     daemon.start()
     wait_for_tables(director, {"", "_guard"})  # the hooks of SYN cookies stay until a stop
     assert "198.51.100" not in nft(director, "list ruleset")
