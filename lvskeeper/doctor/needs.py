@@ -45,7 +45,7 @@ from lvskeeper.doctor.firewalls import firewalls
 from lvskeeper.doctor.kept_connections import kept_connections
 from lvskeeper.doctor.lips import refused_lips
 from lvskeeper.doctor.local_programs import local_programs
-from lvskeeper.doctor.own_clients import own_clients
+from lvskeeper.doctor.own_clients import cut_off_clients, own_clients
 from lvskeeper.doctor.programs import programs as ebpf_programs
 from lvskeeper.doctor.proxy_protocol import proxy_servers
 from lvskeeper.doctor.redispatch import redispatch
@@ -199,7 +199,7 @@ def examine(
         for net in (
             doctor_net.interfaces, doctor_net.reverse_paths, doctor_net.arp, doctor_net.ways,
             doctor_net.managers, virtual_addresses.services, virtual_addresses.peers,
-            virtual_addresses.silent, virtual_addresses.outside, own_clients,
+            virtual_addresses.silent, virtual_addresses.outside, own_clients, cut_off_clients,
         ):  # fmt: skip
             found += net(needs, network)
         silent: set[Router] = set()

@@ -8,11 +8,12 @@ from lvskeeper.core.ipvs.types import Forward
 from lvskeeper.daemon.director.programs.proxy_headers import ON_DIRECTOR
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.doctor.findings import Finding, Grade, Needs
+from lvskeeper.kernel.ipvs.proc import unanswered_clients
 from lvskeeper.kernel.network.addresses import Network
 from lvskeeper.kernel.system.sysctls import strict_filter
 from lvskeeper.observe.status.text_table import in_words
 from lvskeeper.sysctl_command import of_device, sysctl_command
-from lvskeeper.units import Address
+from lvskeeper.units import Address, format_address, is_in_network
 
 _USE_FULLNAT: Final = "if they need it, use lb_kind FNAT"
 _NO_COPIES: Final = (
@@ -35,6 +36,36 @@ def own_clients(needs: Needs, network: Network) -> Iterator[Finding]:
             found[_NO_COPIES].append(virtual.name)
     for (grade, text, advice), names in found.items():
         yield Finding("clients", grade, f"{in_words(names)}: {text}", f"({advice})")
+
+
+def cut_off_clients(needs: Needs, network: Network) -> Iterator[Finding]:
+    """Yield the clients that IPVS shows waiting for a server with NAT in their own network."""
+    servers = [
+        (virtual.name, server.key_in(key))
+        for virtual in (needs.director.virtual_servers if needs.director else ())
+        for server in virtual.real_servers
+        if server.forward is Forward.NAT
+        for key in virtual.keys
+    ]
+    unanswered = unanswered_clients() if servers else {}
+    found: defaultdict[str, set[Address]] = defaultdict(set)
+    for name, server in servers:
+        for client in unanswered.get(server, ()):
+            if _are_neighbours(client, server.address, network):
+                found[name].add(client)
+    for name, clients in found.items():
+        named = in_words([format_address(client) for client in sorted(clients)])
+        text = f"{name}: no answer reaches {named} in the real servers' network"
+        cause = "with NAT, their replies do not pass this director"
+        yield Finding("clients", Grade.PROBLEM, f"{text}: {cause}", "(use lb_kind FNAT)")
+
+
+def _are_neighbours(client: Address, server: Address, network: Network) -> bool:
+    return any(
+        is_in_network(client, own.address, own.prefix)
+        and is_in_network(server, own.address, own.prefix)
+        for own in network.addresses
+    )
 
 
 def _limits(

@@ -43,6 +43,12 @@ FIXED_TIMEOUTS: Final = {
 """Seconds, by protocol and state; ``tcp_timeouts`` and ``sctp_timeouts`` in the kernel."""
 _CLOSED: Final = {b"TIME_WAIT": 120, b"CLOSE": 10}
 """The same for the states at the end of a TCP connection."""
+_COMPLETED: Final = frozenset(
+    {b"ESTABLISHED", b"FIN_WAIT", b"CLOSE_WAIT", b"LAST_ACK", b"TIME_WAIT"}
+)
+"""The states that follow a handshake. A refusal leads to ``CLOSE`` without one."""
+_HANDSHAKE_TIME: Final = 2
+"""Seconds after which a handshake is no longer under way."""
 
 
 @final
@@ -195,6 +201,29 @@ def unclosed_entries(
         if words[5] in wanted and words[7] not in {b"TIME_WAIT", b"CLOSE"} and words[2] != b"0000"
     ]
     return found if time.monotonic() - began < seconds else None
+
+
+def unanswered_clients() -> dict[DestKey, set[Address]]:
+    """Return the clients that complete no handshake, by the servers that complete those of others.
+
+    It reads for :data:`LISTING_TIMEOUT` at most, and finds none in the format of FULLNAT kernels.
+    """
+    lines = map(bytes.split, connection_lines(LISTING_TIMEOUT))
+    if next(lines, [])[5:6] != [b"DestIP"]:
+        return {}
+    overdue = FIXED_TIMEOUTS[Protocol.TCP, "SYN_RECV"] - _HANDSHAKE_TIME
+    waiting, served_clients, serving = set(), set(), set()
+    for protocol, client, _, _, _, address, port, state, left, *_ in lines:
+        if protocol == b"TCP" and state == b"SYN_RECV" and int(left) <= overdue:
+            waiting.add((client, (address, port)))
+        elif protocol == b"TCP" and state in _COMPLETED:
+            served_clients.add(client)
+            serving.add((address, port))
+    found: dict[DestKey, set[Address]] = {}
+    for client, server in waiting:
+        if server in serving and client not in served_clients:
+            found.setdefault(_read_end(*server), set()).add(_read_end(client, b"0").address)
+    return found
 
 
 def _read_entry(words: list[bytes]) -> ListedConnection:

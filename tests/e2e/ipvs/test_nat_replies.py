@@ -13,7 +13,7 @@ from lvskeeper.observe.problem_kinds import ProblemKind
 
 pytestmark = [pytest.mark.root, pytest.mark.ipvs, pytest.mark.long]
 
-DIRECTOR, SERVER, NAT = 1, 21, Service("NAT", "TCP", "", 4)
+DIRECTOR, SERVER, NEIGHBOUR, NAT = 1, 21, 22, Service("NAT", "TCP", "", 4)
 
 
 def test_each_view_names_the_route_of_the_real_server(tmp_path):
@@ -55,6 +55,15 @@ def test_strict_rp_filter_of_the_director_is_named(tmp_path):
         wait_until(is_named, lambda: site.command(DIRECTOR, "status"))
         set_sysctls(director.name, {f"ipv4/conf/{BACK}/rp_filter": "2"})
         wait_until(lambda: site.ask(OUTSIDE, NAT)[0] == SERVER)
+
+
+def test_doctor_names_a_client_in_the_real_servers_network(tmp_path):
+    with Site(tmp_path, (DIRECTOR,), (SERVER, NEIGHBOUR), [NAT]).running() as site:
+        assert site.reached(OUTSIDE, NAT) == {SERVER, NEIGHBOUR}
+        assert "no answer reaches" not in site.doctor(DIRECTOR)
+        assert site.reached(NEIGHBOUR, NAT) == {None}
+        named = f"no answer reaches {address(BACK, 4, NEIGHBOUR)} in the real servers' network"
+        wait_until(lambda: named in site.doctor(DIRECTOR), lambda: site.doctor(DIRECTOR))
 
 
 def test_a_service_with_very_short_answers_is_not_called_silent(tmp_path):
