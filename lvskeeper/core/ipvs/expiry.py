@@ -8,12 +8,30 @@ servers that must keep their connections are added with weight 0 for that moment
 from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple
 
-from lvskeeper.core.ipvs.operation import AddDest, DelDest, Operation
-from lvskeeper.core.ipvs.types import DestKey, ServiceKey, Table
+from lvskeeper.core.ipvs.operation import AddDest, AddService, DelDest, DelService, Operation
+from lvskeeper.core.ipvs.types import (
+    Destination,
+    DestKey,
+    Family,
+    Forward,
+    Protocol,
+    Service,
+    ServiceKey,
+    Table,
+)
+from lvskeeper.units import parse_address
 
 SINCE_LINUX: Final = "5.12"
 """The filter for :attr:`Expiry.rejects` needs that version."""
 _HASHING: Final = frozenset({"sh", "mh", "dh"})
+_UNUSED: Final = ServiceKey(Family.INET, Protocol.TCP, fwmark=0x4C5300FA)
+"""No packet has this mark."""
+ANY_DELETION: Final[tuple[Operation, ...]] = (
+    AddService(Service(_UNUSED, "none")),
+    AddDest(_UNUSED, Destination(DestKey(parse_address("127.0.0.1"), 0), Forward.DR, 0)),
+    DelService(_UNUSED),
+)
+"""Stands in for :attr:`Expiry.deleting` if the services of the servers are gone, too."""
 
 
 class Expiry(NamedTuple):

@@ -368,7 +368,7 @@ class Reconciler:
             leaving, changed = await self.virtual_servers.adopt(
                 spec, table, self.ownership.state.past, is_reload=self._adopted or self._is_reload
             )
-            self.spec, self._adopted = spec, True
+            before, self.spec, self._adopted = self.spec, spec, True
             self.overrides.follow(spec, asyncio.get_running_loop().time())
             await self.retrying.guarded("overrides", self.overrides.save)
             self.server_tcp_options.follow(spec)
@@ -385,7 +385,9 @@ class Reconciler:
         await self.virtual_servers.want(self.virtual_servers if new_traits else changed, table)
         await self._spare_clients(changed)
         # What an earlier IPVS process left is owned, too.
-        table.forget((table.owned | set(self.ownership.state.services)) - keys)
+        if removed := (table.owned | set(self.ownership.state.services)) - keys:
+            self.leaving.on_removed(await table.read(removed), before)
+            table.forget(removed)
         await time_slice.yield_if_used()
 
         # Save before IPVS changes, so that the next IPVS process knows what it owns if this one is

@@ -188,6 +188,21 @@ def test_a_removed_server_keeps_its_connections_until_its_time_is_over(tmp_path)
         assert not site.daemon.events("upkeep_failed", "drift_repaired")
 
 
+def test_the_clients_of_a_removed_service_are_reset_unless_it_returns(tmp_path):
+    removed = [it for it in SERVICES if it != DR]
+    with Sessions(tmp_path, [*removed, DR]).running() as site:
+        site.wait_for_servers()
+        sessions = site.held_at(LEAVES)
+        site.services = [DR]
+        assert site.reload(STAYS, LEAVES).returncode == 0
+        site.services = [NAT, DR]
+        assert site.reload(STAYS, LEAVES).returncode == 0
+        wait_for_resets({it: sessions[it] for it in removed if it != NAT})
+        assert talk(sessions[NAT]) == talk(sessions[DR]) == LEAVES
+        assert " -f " not in site.table()
+        assert not site.daemon.events("upkeep_failed", "drift_repaired")
+
+
 @pytest.mark.parametrize("lines", ["", "inhibit_on_failure"])
 def test_the_clients_of_a_dead_server_are_let_go_without_conntrack(tmp_path, lines):
     with Sessions(tmp_path, UNTRACKED, lines).running() as site:

@@ -200,9 +200,12 @@ class ClientResets(Component):
             return {}
         # No file must need conntrack or nftables only for these servers.
         tracks = bool(read_number(CONNTRACK.name) and find_program("nft"))
+        # A rule for a removed service would also reset the clients of one that takes its place.
+        virtuals = self._director.spec.virtual_servers if tracks else ()
+        tracked = {key for virtual in virtuals for key in virtual.keys}
         return {
-            FailedServer(service, server.key, tracks and server.forward in TRANSLATING): server
-            for service, server in departed
+            FailedServer(key, server.key, key in tracked and server.forward in TRANSLATING): server
+            for key, server in departed
         }
 
     async def _reject(self, failed: frozenset[FailedServer]) -> None:

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.core.ipvs.diff import diff
-from lvskeeper.core.ipvs.expiry import plan_expiry, services_of_expiry
+from lvskeeper.core.ipvs.expiry import ANY_DELETION, plan_expiry, services_of_expiry
 from lvskeeper.core.ipvs.operation import (
     AddDest,
     AddLocal,
@@ -331,7 +331,8 @@ class IpvsTable:
             keys |= idle.keys() & self._unsynced & self._desired.keys()
             rendered = {key: render_entry(idle[key], self.traits) for key in keys}
             steps = plan_expiry(await self.read(keys), rendered, failed)
-            if not steps.deleting:
+            has_removed = any(key not in self._desired for key, _ in failed)
+            if not (steps.deleting or has_removed):
                 return
             after = [step for step in steps.after if not self._adds_unwanted(step)]
             with self._reject_filter if steps.rejects else nullcontext():
@@ -339,7 +340,7 @@ class IpvsTable:
                     await self._apply(steps.before, set())
                     # No other task may see the sysctl in this state.
                     with switched_on(EXPIRE_NODEST):
-                        self._client.apply(steps.deleting)
+                        self._client.apply(steps.deleting or ANY_DELETION)
                     self.on_expiry()
                     self.on_change()
                     await asyncio.sleep(EXPIRY_DELAY if after else 0)

@@ -13,7 +13,7 @@ from typing import Final, final, override
 from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
-from lvskeeper.core.ipvs.departures import SORRY_TIMEOUT, Departure, Departures, Probes
+from lvskeeper.core.ipvs.departures import RESET_DELAY, SORRY_TIMEOUT, Departure, Departures, Probes
 from lvskeeper.core.ipvs.expiry import SINCE_LINUX
 from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.core.redispatch.weights import Doubt
@@ -73,13 +73,19 @@ class LeavingServers(Component):
         may_set = spec.manage_sysctls and not is_written and is_writable(EXPIRE_NODEST)
         self._may_reset = may_set and is_at_least(SINCE_LINUX)
 
-    @override
-    async def after_table(self, spec: DirectorSpec) -> None:
-        if self.departures:
-            keys = {key for virtual in spec.virtual_servers for key in virtual.keys}
-            for service, departure in self.departures:
-                if service not in keys:
-                    self.departures.forget(service, departure.destination.key)
+    def on_removed(self, services: Mapping[ServiceKey, Entry], before: DirectorSpec) -> None:
+        """Reset the clients of *services*, which are about to be deleted, unless they return."""
+        kept = {key for it in before.virtual_servers if it.keeps_clients for key in it.keys}
+        now = time.monotonic()
+        for service, entry in services.items():
+            resets = self._works and self._may_reset and service not in kept
+            counts = self._count(service) if resets else {}
+            servers = {key: it.destination for key, it in self.departures.of(service).items()}
+            servers |= {key: it for key, it in entry.destinations.items() if counts.get(key)}
+            # Also with UDP: one expiry ends the connections of all deleted services.
+            at = now + RESET_DELAY if resets else None
+            for server in servers.values():
+                self.departures.reset(service, server, at)
 
     @override
     def jobs(self) -> Iterator[Job]:
