@@ -5,6 +5,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
+from functools import partial
 from itertools import chain
 from typing import Final, assert_never, final, override
 
@@ -57,6 +58,10 @@ class LipUsageMonitor(Component):
         self._conntrack = ConntrackClient()
         self._spec: DirectorSpec | None = None
         self._places: Places = {}
+        self._lips: dict[Place, int] = {}
+        """The number of LIPs for each of them."""
+        self._samples: list[Place] = []
+        """One place of each pool. Other idle places get no load, as there may be thousands."""
         self._used: Mapping[Place, Mapping[Address, int]] = {}
         self._counted_at = self._count_took = 0.0
 
@@ -77,8 +82,9 @@ class LipUsageMonitor(Component):
         spec, client = self._director.spec, self._director.client
         native = client.traits.native_fullnat
         if spec is not self._spec:
-            self._places = await asyncio.to_thread(places_of, spec, native=native)
-            self._spec = spec
+            found_places = await asyncio.to_thread(_find_places, spec, native=native)
+            self._spec, (self._places, self._lips, self._samples) = spec, found_places
+            self._used = {place: by for place, by in self._used.items() if place in self._lips}
         if not self._places and self._exhaustion.snapshot == Snapshot():
             return
         loads, conflicts = await self._loads_in_ipvs(native=native)
@@ -86,33 +92,33 @@ class LipUsageMonitor(Component):
             loads = await self._with_used_ports(spec, loads)
         found = self._stats() if self._places and not native else None
         synced = found is not None and (self._frees_ports() or _receives_sync(client))
-        turns = self._exhaustion.on_poll(loads, found, conflicts if native else None, synced=synced)
-        for turn in turns:
+        judge = partial(self._exhaustion.on_poll, synced=synced)
+        for turn in await asyncio.to_thread(judge, loads, found, conflicts if native else None):
             self._emit(event_of(turn))
 
     async def _loads_in_ipvs(self, *, native: bool) -> tuple[list[Load], dict[str, int]]:
         """Return the loads as IPVS counts them, and a FULLNAT kernel's conflicts by pool."""
         client, locations = self._director.client, self._places
-        every = dict.fromkeys(chain.from_iterable(map(dict.values, locations.values())), 0)
-        established = dict(every)
+        every, established = Counter(dict.fromkeys(self._samples, 0)), Counter[Place]()
         counted: dict[str, dict[Address, int]] = {}
         conflicts: dict[str, int] = {}
         time_slice = TimeSlice()
         for key, known in locations.items():
             for server, active, inactive in client.connection_counts(key):
-                if server in known:
-                    every[known[server]] += active + inactive
-                    established[known[server]] += active if key.protocol is Protocol.TCP else 0
+                if (active or inactive) and server in known:
+                    place, _ = known[server]
+                    every[place] += active + inactive
+                    established[place] += active if key.protocol is Protocol.TCP else 0
                 await time_slice.yield_if_used()
             if native:
                 pool = next(iter(known.values()))[0].pool
                 _add_locals(client, key, counted.setdefault(pool, {}), conflicts, pool)
-        loads = [
-            Load(
-                place, lips, count, _leaning(counted.get(place.pool, {})), established[place, lips]
-            )
-            for (place, lips), count in every.items()
-        ]
+        leaning = {pool: _leaning(by_lip) for pool, by_lip in counted.items()}
+        loads = []
+        for place, count in every.items():
+            lips = self._lips[place]
+            loads.append(Load(place, lips, count, leaning.get(place.pool, 0.0), established[place]))
+            await time_slice.yield_if_used()
         return loads, conflicts
 
     async def _with_used_ports(self, spec: DirectorSpec, loads: list[Load]) -> list[Load]:
@@ -127,15 +133,18 @@ class LipUsageMonitor(Component):
         began = time.monotonic()
         if began - self._counted_at >= self._count_took / (NEAR_SHARE if is_near else USUAL_SHARE):
             try:
-                self._used = await asyncio.to_thread(_count_ports, spec, loads)
+                self._used = await asyncio.to_thread(_count_ports, spec, self._lips)
             except OperatorError:
                 return loads
             self._counted_at, self._count_took = began, time.monotonic() - began
-        used = (self._used.get(load.place, {}) for load in loads)
-        return [
-            replace(load, connections=sum(by_lip.values()), leaning=_leaning(by_lip))
-            for load, by_lip in zip(loads, used, strict=True)
-        ]
+        established = {load.place: load.established for load in loads}
+        found, time_slice = [], TimeSlice()
+        for place in {**established, **self._used}:
+            by_lip = self._used.get(place, {})
+            counts = sum(by_lip.values()), _leaning(by_lip), established.get(place, 0)
+            found.append(Load(place, self._lips[place], *counts))
+            await time_slice.yield_if_used()
+        return found
 
     @override
     async def close(self) -> None:
@@ -177,10 +186,21 @@ def _receives_sync(client: IpvsClient) -> bool:
     return any(daemon.state is SyncState.BACKUP for daemon in client.daemons())
 
 
-def _count_ports(spec: DirectorSpec, loads: Iterable[Load]) -> dict[Place, Counter[Address]]:
+def _find_places(
+    spec: DirectorSpec, *, native: bool
+) -> tuple[Places, dict[Place, int], list[Place]]:
+    """Return the places of *spec*, the number of LIPs of each, and the last one of each pool."""
+    places = places_of(spec, native=native)
+    lips = dict(chain.from_iterable(map(dict.values, places.values())))
+    return places, lips, list({place.pool: place for place in sorted(lips)}.values())
+
+
+def _count_ports(spec: DirectorSpec, places: Iterable[Place]) -> dict[Place, Counter[Address]]:
+    """Return the ports in use at those *places* that have any."""
     lips = {pool.name: frozenset(lip.address for lip in pool.addresses) for pool in spec.pools}
     with closing(ConntrackClient()) as conntrack:
-        return used_ports(conntrack, {load.place: lips[load.place.pool] for load in loads})
+        counted = used_ports(conntrack, {place: lips[place.pool] for place in places})
+    return {place: by_lip for place, by_lip in counted.items() if by_lip}
 
 
 def _add_locals(
