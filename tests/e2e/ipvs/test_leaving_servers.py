@@ -1,6 +1,7 @@
 """No client is left with a server that leaves the table, in a file without a keyword for it."""
 
 import contextlib
+import re
 import socket
 import sys
 import threading
@@ -186,6 +187,26 @@ def test_a_removed_server_keeps_its_connections_until_its_time_is_over(tmp_path)
         assert site.reload(STAYS, LEAVES).returncode == 0
         site.wait_for_servers()
         assert not site.daemon.events("upkeep_failed", "drift_repaired")
+
+
+def test_a_server_that_ipvs_has_under_another_port_is_adopted_and_drained(tmp_path):
+    """With DR, keepalived writes the port of the service."""
+    with Sessions(tmp_path, [DR]).running() as site:
+        site.wait_for_servers()
+        (sock,) = site.held_at(LEAVES).values()
+        site.daemon.kill()
+
+        def with_other_ports():
+            text = site._text(DIRECTOR)
+            site.daemon.file.write_text(re.sub(r"(real_server \S+) \d+", r"\1 9", text))
+
+        with_other_ports()
+        assert site.daemon.start().fields["operations"] == 0
+        site.listed = (STAYS,)
+        with_other_ports()
+        site.daemon.wait_for("real_server_leaving", since=site.daemon.reload())
+        stays_silent(sock, 5)
+        assert talk(sock) == LEAVES
 
 
 def test_the_clients_of_a_removed_service_are_reset_unless_it_returns(tmp_path):

@@ -5,7 +5,8 @@ This is the shell around :mod:`lvskeeper.core.ipvs.departures`.
 
 import contextlib
 import time
-from collections.abc import Awaitable, Callable, Container, Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Container, Iterable, Iterator, Mapping
 from itertools import islice
 from math import inf
 from typing import Final, final, override
@@ -15,6 +16,7 @@ from msgspec.structs import replace
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
 from lvskeeper.core.ipvs.departures import RESET_DELAY, SORRY_TIMEOUT, Departure, Departures, Probes
 from lvskeeper.core.ipvs.expiry import SINCE_LINUX
+from lvskeeper.core.ipvs.port_matching import kernel_names
 from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.core.redispatch.weights import Doubt
 from lvskeeper.daemon.director.base.component import Component, Director, Job
@@ -26,7 +28,7 @@ from lvskeeper.daemon.director.services.inhibited_servers import (
 )
 from lvskeeper.daemon.director.services.sticky_clients import StickyClients
 from lvskeeper.daemon.director.services.virtual_servers import VirtualServers, VirtualServerState
-from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec
+from lvskeeper.daemon.specs.director import DirectorSpec, RealServerSpec, VirtualServerSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.system.release import is_at_least
 from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, is_writable, read_number
@@ -79,7 +81,7 @@ class LeavingServers(Component):
         now = time.monotonic()
         for service, entry in services.items():
             resets = self._works and self._may_reset and service not in kept
-            counts = self._count(service) if resets else {}
+            counts = self._count(service, entry.destinations.values()) if resets else {}
             servers = {key: it.destination for key, it in self.departures.of(service).items()}
             servers |= {key: it for key, it in entry.destinations.items() if counts.get(key)}
             # Also with UDP: one expiry ends the connections of all deleted services.
@@ -152,11 +154,12 @@ class LeavingServers(Component):
             if not known and present.keys() <= entry.destinations.keys():
                 continue
             self._names[service] = virtual.spec.name
+            present = _with_own_keys(present, virtual.spec, service)
             configured = {real.key_in(service): real for real in virtual.spec.real_servers}
             leaving = present.keys() - entry.destinations.keys() - known.keys()
             self._continue(virtual, service, entry.destinations, configured)
             if leaving and self._works:
-                self._begin(virtual, service, (present[key] for key in leaving), configured)
+                self._begin(virtual, service, [present[key] for key in leaving], configured)
             self.departures.follow(service, now, has_server=_has_server(entry))
             draining = [it.destination for it in self.departures.of(service).values() if it.drains]
             if draining:
@@ -193,10 +196,10 @@ class LeavingServers(Component):
         self,
         virtual: VirtualServerState,
         service: ServiceKey,
-        leaving: Iterable[Destination],
+        leaving: Collection[Destination],
         configured: Mapping[DestKey, RealServerSpec],
     ) -> None:
-        now, counts = time.monotonic(), self._count(service)
+        now, counts = time.monotonic(), self._count(service, leaving)
         drained = self._virtual_servers.drained(virtual.spec)
         for server in leaving:
             spec, connections = configured.get(server.key), counts.get(server.key, 0)
@@ -257,11 +260,13 @@ class LeavingServers(Component):
         resets = self._may_reset and not virtual.spec.keeps_clients
         self.departures.reset(service, server, now if resets else None)
 
-    def _count(self, service: ServiceKey) -> dict[DestKey, int]:
+    def _count(self, service: ServiceKey, servers: Iterable[Destination]) -> dict[DestKey, int]:
         """Return the entries of each server, also closed ones: some are open in one direction."""
         with contextlib.suppress(OperatorError):  # the service is not in the kernel
-            counts = self._director.client.connection_counts(service)
-            return {key: active + inactive for key, active, inactive in counts}
+            rows = self._director.client.connection_counts(service)
+            counts = {key: active + inactive for key, active, inactive in rows}
+            names = kernel_names(((server.key, server.forward) for server in servers), counts)
+            return {key: counts[name] for key, name in names.items()}
         return {}
 
     async def _poll(self) -> None:
@@ -274,7 +279,10 @@ class LeavingServers(Component):
         ]
         is_sticky = any(virtual.spec.persistence for *_, virtual in draining)
         holds_sticky = not self._sticky.follow_leaving(has_any=is_sticky)
-        counts = {service: self._count(service) for service in {found[0] for found in draining}}
+        servers = defaultdict[ServiceKey, list[Destination]](list)
+        for service, departure, _ in draining:
+            servers[service].append(departure.destination)
+        counts = {service: self._count(service, found) for service, found in servers.items()}
         has_ended = False
         for service, departure, virtual in draining:
             departure.connections = counts[service].get(departure.destination.key, 0)
@@ -307,6 +315,16 @@ class LeavingServers(Component):
             for key, result in zip(chosen, await run_checks(checks, {}), strict=True):
                 for probes in due[key]:
                     probes.note(now, answers=not is_unanswered(result))
+
+
+def _with_own_keys(
+    present: Mapping[DestKey, Destination], virtual: VirtualServerSpec, service: ServiceKey
+) -> dict[DestKey, Destination]:
+    """Return *present* with the file's ports, where keepalived has given IPVS other ones."""
+    wanted = ((server.key_in(service), server.forward) for server in virtual.servers)
+    own = {name: key for key, name in kernel_names(wanted, present).items()}
+    servers = (it._replace(key=own[name]) if name in own else it for name, it in present.items())
+    return {server.key: server for server in servers}
 
 
 def _has_server(entry: Entry) -> bool:
