@@ -215,11 +215,16 @@ class Clients:
             if result.began >= since and not result.failure
         }
 
+    def _pause(self):
+        """Return whether to go on. In some builds of Python, a step of the clock delays `wait`."""
+        time.sleep(PAUSE)
+        return not self._over.is_set()
+
     def _run(self):
         for service in SERVICES:
             for number in range(OPEN):
                 _spawn(self._stay, service, number + 1)
-        while not self._over.wait(PAUSE):
+        while self._pause():
             for service in (*SERVICES, FORBIDDEN):
                 _spawn(self._visit, service)
 
@@ -229,11 +234,11 @@ class Clients:
 
     def _stay(self, service, number):
         keeps_port = service.kind == socket.SOCK_DGRAM  # as a VPN does
-        while not self._over.wait(PAUSE):
+        while self._pause():
             with _socket(service) as sock:
                 works = self._ask(sock, service, 0)
                 sock.settimeout(NEW_TIMEOUT if keeps_port else OPEN_TIMEOUT)
-                while (works or keeps_port) and not self._over.wait(PAUSE):
+                while (works or keeps_port) and self._pause():
                     works = self._ask(sock, service, number)
 
     def _ask(self, sock, service, number):
