@@ -20,6 +20,8 @@ SORRY_TIMEOUT: Final = RESET_DELAY
 """Seconds that a sorry server keeps its connections: their clients should get the real service."""
 MEMORY: Final = 300.0
 """Seconds after a reset in which late clients get one too, and a backup may take over."""
+SHORT_MEMORY: Final = 2.0
+"""The same once a failed server is up again: its connections that still work must stay."""
 PROBE_INTERVAL: Final = 15.0
 """Seconds between two probes of a server; ``ufw limit`` allows five in 30 s."""
 
@@ -56,6 +58,8 @@ class Departure(Struct):
     reset_at: float = inf
     delay: float | None = None
     """Seconds for which another server must be there before the reset, unless its time is fixed."""
+    has_failed: bool = False
+    memory: float = MEMORY
     probes: Probes = field(default_factory=Probes)
 
     @property
@@ -90,17 +94,25 @@ class Departures:
         self._by_service.setdefault(service, {})[server.key] = departure
         return departure
 
-    def reset(self, service: ServiceKey, server: Destination, at: float | None) -> None:
+    def reset(
+        self,
+        service: ServiceKey,
+        server: Destination,
+        at: float | None,
+        *,
+        has_failed: bool = False,
+    ) -> None:
         """Let *server* leave the table, and its clients be reset *at* that time, or never."""
         if at is None:
             self.forget(service, server.key)
         else:
-            departure = Departure(server._replace(weight=0), 0, reset_at=at)
+            departure = Departure(server._replace(weight=0), 0, reset_at=at, has_failed=has_failed)
             self._by_service.setdefault(service, {})[server.key] = departure
 
     def reset_if_replaced(self, service: ServiceKey, server: Destination) -> None:
         """Let a failed *server* leave the table. :meth:`follow` gives its reset a time."""
-        departure = Departure(server._replace(weight=0), 0, delay=reset_delay(service))
+        delay = reset_delay(service)
+        departure = Departure(server._replace(weight=0), 0, delay=delay, has_failed=True)
         self._by_service.setdefault(service, {})[server.key] = departure
 
     def follow(self, service: ServiceKey, now: float, *, has_server: bool) -> None:
@@ -123,7 +135,7 @@ class Departures:
     def to_reset(self, now: float) -> Iterator[tuple[ServiceKey, Destination]]:
         """Yield the servers whose clients must be reset now."""
         for service, departure in self:
-            if now >= departure.reset_at + MEMORY:
+            if now >= departure.reset_at + departure.memory:
                 self.forget(service, departure.destination.key)
             elif now >= departure.reset_at:
                 yield service, departure.destination

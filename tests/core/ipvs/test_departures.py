@@ -1,6 +1,6 @@
 """When the clients of a server that has left are reset."""
 
-from lvskeeper.core.ipvs.departures import MEMORY, RESET_DELAY, Departures, Probes
+from lvskeeper.core.ipvs.departures import MEMORY, RESET_DELAY, SHORT_MEMORY, Departures, Probes
 from lvskeeper.core.ipvs.types import Destination, DestKey, Family, Forward, Protocol, ServiceKey
 from lvskeeper.units import parse_address
 
@@ -15,6 +15,14 @@ def test_a_reset_is_due_from_its_time_and_is_then_forgotten():
     assert [*departures.to_reset(30.0)] == [(SERVICE, SERVER._replace(weight=0))]
     assert [*departures.to_reset(30.0 + MEMORY)] == []
     assert not departures
+
+
+def test_a_short_memory_ends_a_reset_but_does_not_prevent_it():
+    departures = Departures()
+    departures.reset(SERVICE, SERVER, 30.0, has_failed=True)
+    departures.of(SERVICE)[SERVER.key].memory = SHORT_MEMORY
+    assert len([*departures.to_reset(30.0)]) == 1
+    assert [*departures.to_reset(30.0 + SHORT_MEMORY)] == []
 
 
 def test_only_an_unbroken_silence_shows_that_a_server_has_gone():

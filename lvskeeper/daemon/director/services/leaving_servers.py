@@ -14,7 +14,15 @@ from typing import Final, final, override
 from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec
-from lvskeeper.core.ipvs.departures import RESET_DELAY, SORRY_TIMEOUT, Departure, Departures, Probes
+from lvskeeper.core.ipvs.departures import (
+    MEMORY,
+    RESET_DELAY,
+    SHORT_MEMORY,
+    SORRY_TIMEOUT,
+    Departure,
+    Departures,
+    Probes,
+)
 from lvskeeper.core.ipvs.expiry import SINCE_LINUX
 from lvskeeper.core.ipvs.port_matching import kernel_names
 from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Protocol, ServiceKey
@@ -179,6 +187,9 @@ class LeavingServers(Component):
             spec, server = configured.get(key), departure.destination
             if key in wanted:
                 self.departures.forget(service, key)
+            elif departure.has_failed and spec is not None:
+                # A backup server may be up again, and still stay out of the table.
+                departure.memory = MEMORY if has_failed(virtual, spec) else SHORT_MEMORY
             elif departure.drains and spec is not None and has_failed(virtual, spec):
                 self._reset(service, server, spec, now)
             elif departure.drains_until == inf and not _is_in_doubt(virtual, spec):
@@ -247,7 +258,7 @@ class LeavingServers(Component):
     ) -> None:
         """Reset the clients of a failed *server* at the time of its *spec*, or at the usual one."""
         if spec.reset_after is not None:
-            self.departures.reset(service, server, now + spec.reset_after)
+            self.departures.reset(service, server, now + spec.reset_after, has_failed=True)
         elif self._may_reset and not spec.keeps_clients:
             self.departures.reset_if_replaced(service, server)
         else:
