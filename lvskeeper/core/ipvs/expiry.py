@@ -5,6 +5,7 @@ IPVS has no command for that. But if a server is deleted while ``expire_nodest_c
 servers that must keep their connections are added with weight 0 for that moment.
 """
 
+from collections.abc import Iterable, Mapping
 from collections.abc import Set as AbstractSet
 from typing import Final, NamedTuple
 
@@ -44,6 +45,20 @@ class Expiry(NamedTuple):
     """Must wait until the kernel has scanned its connection table."""
     rejects: bool
     """Whether a hash may choose a server with weight 0 meanwhile, and so reject a client."""
+
+
+def keeping_deleted(
+    deleted: Mapping[ServiceKey, Iterable[Destination]],
+) -> tuple[list[Operation], list[Operation]]:
+    """Return the steps before and after an expiry that keep the connections of *deleted* services.
+
+    Without a scheduler, such a service takes no new client meanwhile.
+    """
+    before: list[Operation] = []
+    for key, servers in deleted.items():
+        before.append(AddService(Service(key, "none", prefix=key.family.host_prefix)))
+        before += (AddDest(key, server) for server in servers)
+    return before, [DelService(key) for key in deleted]
 
 
 def services_of_expiry(

@@ -177,8 +177,9 @@ class Reconciler:
         self._templates = StickyClients(self, self.virtual_servers)
         self.leaving = LeavingServers(self, self.virtual_servers, self._templates, self.flush)
         self._client_resets = ClientResets(
-            self, self.virtual_servers, self.open_table, self.leaving.to_reset
+            self, self.virtual_servers, self.open_table, self.leaving.to_reset, self._is_backup
         )
+        self.overrides.counts.has_others = self.leaving.drains_one_way
         handshakes = Handshakes(self, self.virtual_servers, self.health, self.flush)
         lips = RefusedLips(self, self.virtual_servers, partial(handshakes.on_doubts, Doubt.FAILS))
         handshakes.on_failed_client = lips.on_failed_client
@@ -496,6 +497,7 @@ class Reconciler:
             self.table.replies = self.replies
             self.table.on_change = self._fast_path.invalidate
             self.table.on_added = self.nft_ruleset.on_services_added
+            self.table.awaited = self.leaving.awaited
             self.table.on_expiry = self._ipvs_sync.on_expiry
             fullnat = "native" if client.traits.native_fullnat else "nftables"
             self.emit(events.KernelReady(client.traits.dialect.value, fullnat))
@@ -570,6 +572,10 @@ class Reconciler:
         self._young_entries.follow_role()
         if self._adopted:
             await self.steps.run(self._ipvs_sync.after_table, self.spec)
+
+    def _is_backup(self) -> bool:
+        role = self.exchange.role
+        return role.is_known and not role.vrrp.serves
 
     def _frees_local_ports(self) -> bool:
         """Return whether IPVS may still count connections that state sync has deleted."""

@@ -9,7 +9,7 @@ this namespace (``ip_vs_info_seq_next``, ``ip_vs_info_array``).
 import contextlib
 import functools
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import islice, takewhile
 from math import inf
 from pathlib import Path
@@ -43,6 +43,9 @@ FIXED_TIMEOUTS: Final = {
 """Seconds, by protocol and state; ``tcp_timeouts`` and ``sctp_timeouts`` in the kernel."""
 _CLOSED: Final = {b"TIME_WAIT": 120, b"CLOSE": 10}
 """The same for the states at the end of a TCP connection."""
+_OPEN: Final = frozenset({b"ESTABLISHED", b"UDP"})
+_HALF_CLOSED: Final = frozenset({b"FIN_WAIT", b"CLOSE_WAIT"})
+"""With DR and TUN, closed connections stay in the first state too."""
 _COMPLETED: Final = frozenset(
     {b"ESTABLISHED", b"FIN_WAIT", b"CLOSE_WAIT", b"LAST_ACK", b"TIME_WAIT"}
 )
@@ -123,32 +126,40 @@ def has_closed_lately(server: DestKey, seconds: float) -> bool:
 
 def clients_of(
     wanted: Iterable[tuple[ServiceKey, DestKey]],
-) -> dict[tuple[ServiceKey, DestKey], list[DestKey]]:
-    """Return the clients that have open connections to each *wanted* server of a service.
+) -> dict[tuple[ServiceKey, DestKey], dict[DestKey, bool]]:
+    """Return the clients that may wait for each *wanted* server of a service.
 
-    It reads for :data:`LISTING_TIMEOUT` at most.
+    Each comes with whether its connection is open in both directions. It reads for
+    :data:`LISTING_TIMEOUT` at most.
     """
     by_server = {
         (service.protocol, DestKey(service.address, service.port), server): (service, server)
         for service, server in wanted
     }
-    found: dict[tuple[ServiceKey, DestKey], list[DestKey]] = {}
+    found: dict[tuple[ServiceKey, DestKey], dict[DestKey, bool]] = {}
     if by_server:
-        for protocol, client, virtual, server, *_ in open_connections(LISTING_TIMEOUT):
-            if (key := by_server.get((protocol, virtual, server))) is not None:
-                found.setdefault(key, []).append(client)
+        for state, entry in _entries_in(_OPEN | _HALF_CLOSED, LISTING_TIMEOUT):
+            if (key := by_server.get((entry.protocol, entry.virtual, entry.server))) is not None:
+                found.setdefault(key, {})[entry.client] = state in _OPEN
     return found
 
 
 def open_connections(seconds: float) -> Iterator[ListedConnection]:
     """Yield the open connections for *seconds* at most; see :data:`LISTING_TIMEOUT`."""
+    return (entry for _, entry in _entries_in(_OPEN, seconds))
+
+
+def _entries_in(
+    states: Container[bytes], seconds: float
+) -> Iterator[tuple[bytes, ListedConnection]]:
     read_end = functools.lru_cache(4096)(_read_end)  # services and servers are few
     for words in map(bytes.split, connection_lines(seconds, WITH_ORIGIN)):
         # Templates of persistence have the client's port 0.
-        if len(words) > 9 and words[7] in {b"ESTABLISHED", b"UDP"} and words[2] != b"0000":
+        if len(words) > 9 and words[7] in states and words[2] != b"0000":
             ends = read_end(words[3], words[4]), read_end(words[5], words[6])
             protocol, client = Protocol[words[0].decode()], _read_end(words[1], words[2])
-            yield ListedConnection(protocol, client, *ends, int(words[9]), words[8] == b"SYNC")
+            is_copy = words[8] == b"SYNC"
+            yield words[7], ListedConnection(protocol, client, *ends, int(words[9]), is_copy)
 
 
 def recent_entries(timeout: int, seconds: float) -> Iterator[tuple[bool, ListedConnection]]:

@@ -209,18 +209,45 @@ def test_a_server_that_ipvs_has_under_another_port_is_adopted_and_drained(tmp_pa
         assert talk(sock) == LEAVES
 
 
+def test_a_client_that_has_closed_its_half_gets_the_reset_too(tmp_path):
+    with Sessions(tmp_path, [NAT, DR], "drain_timeout 0").running() as site:
+        site.wait_for_servers()
+        sessions = site.held_at(LEAVES)
+        # The server acknowledges each FIN, and its own does not arrive.
+        rule = "chain c { type filter hook output priority 0; tcp flags fin drop; }"
+        site.hosts[LEAVES].run(["nft", f"table inet busy {{ {rule}; }}"])
+        for sock in sessions.values():
+            sock.shutdown(socket.SHUT_WR)
+            stays_silent(sock, 2)
+        site.reload(STAYS)
+        wait_for_resets(sessions)
+
+
+def test_with_dr_a_client_that_uses_its_port_again_leaves_a_removed_server(tmp_path):
+    with Sessions(tmp_path, [DR]).running() as site:
+        site.wait_for_servers()
+        (held,) = site.held_at(LEAVES).values()
+        site.reload(STAYS)
+        mode = ["sysctl", "-n", "net.ipv4.vs.conn_reuse_mode"]
+        wait_until(lambda: site.director.run(mode).stdout.strip() == "3")
+        assert talk(held) == LEAVES
+        site.reload(STAYS, LEAVES)
+        wait_until(lambda: site.director.run(mode).stdout.strip() == "1")
+
+
 def test_the_clients_of_a_removed_service_are_reset_unless_it_returns(tmp_path):
     removed = [it for it in SERVICES if it != DR]
     with Sessions(tmp_path, [*removed, DR]).running() as site:
         site.wait_for_servers()
         sessions = site.held_at(LEAVES)
-        site.services = [DR]
-        assert site.reload(STAYS, LEAVES).returncode == 0
-        site.services = [NAT, DR]
+        site.services = [UDP, DR]
+        assert site.reload(STAYS).returncode == 0
+        wait_for_moves({UDP: sessions[UDP]})  # an expiry, which must spare the removed services
+        site.services = [NAT, UDP, DR]
         assert site.reload(STAYS, LEAVES).returncode == 0
         wait_for_resets({it: sessions[it] for it in removed if it != NAT})
         assert talk(sessions[NAT]) == talk(sessions[DR]) == LEAVES
-        assert " -f " not in site.table()
+        assert site.table().count("-A ") == len(site.services)
         assert not site.daemon.events("upkeep_failed", "drift_repaired")
 
 

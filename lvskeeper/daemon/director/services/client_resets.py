@@ -46,6 +46,9 @@ AGAIN: Final = (0.3, 1.0)
 twice a second.
 """
 
+type Clients = dict[FailedServer, dict[DestKey, bool]]
+"""With each client, whether its connection is sure to be open. Otherwise it may be half closed."""
+
 
 @final
 class ClientResets(Component):
@@ -57,9 +60,11 @@ class ClientResets(Component):
         virtual_servers: VirtualServers,
         open_table: Callable[[], Awaitable[IpvsTable]],
         departed: Callable[[], Iterable[tuple[ServiceKey, Destination]]],
+        is_backup: Callable[[], bool],
     ) -> None:
         """*departed* returns further servers, beside those with ``on_server_down reset``."""
         super().__init__(director)
+        self._is_backup = is_backup
         self._departed = departed
         self._destinations: dict[FailedServer, Destination] = {}
         """Those further servers, which the configuration may no longer have."""
@@ -137,6 +142,8 @@ class ClientResets(Component):
             spec = self._director.spec
             if news and (spec.sync or spec.state_sync):
                 # A backup keeps its copies: the master may still reach the server.
+                if self._is_backup():  # a firewall mark has no address that would show it
+                    news = frozenset(failure for failure in news if not failure.service.fwmark)
                 news = await asyncio.to_thread(_served_here, news)
             self._ended |= news
         if news:
@@ -235,26 +242,23 @@ class ClientResets(Component):
     def _end_listing(self) -> None:
         self._listings -= 1
 
-    async def _wake_and_forget(
-        self, failed: frozenset[FailedServer]
-    ) -> dict[FailedServer, list[DestKey]]:
+    async def _wake_and_forget(self, failed: frozenset[FailedServer]) -> Clients:
         # List the two groups in parallel: their clients come from conntrack and from IPVS, and
         # IPVS's list is slow.
         tracked = frozenset(failure for failure in failed if failure.is_tracked)
         groups = filter(None, (tracked, failed - tracked))
         clients = dict(ChainMap(*await asyncio.gather(*map(self._find_and_wake, groups))))
         for failure, found in sorted(clients.items()):
-            self._total += len(found)
-            self._emit(events.ClientsReset(str(failure.service), str(failure.server), len(found)))
+            if count := sum(found.values()):
+                self._total += count
+                self._emit(events.ClientsReset(str(failure.service), str(failure.server), count))
         try:
             await self._forget(failed, await self._open_table())
         except OperatorError as error:
             self._emit(UpkeepFailed(error.message, error.hint))
         return clients
 
-    async def _find_and_wake(
-        self, failed: frozenset[FailedServer]
-    ) -> dict[FailedServer, list[DestKey]]:
+    async def _find_and_wake(self, failed: frozenset[FailedServer]) -> Clients:
         began = time.monotonic()
         clients = await self._list_clients(failed)
         was_quick = time.monotonic() - began < LISTING_TIMEOUT / 2
@@ -264,12 +268,10 @@ class ClientResets(Component):
         # quick. A slow second read would keep UDP and DR clients waiting.
         if was_quick:
             for failure, found in (await self._list_clients(failed)).items():
-                clients[failure] = list({*found, *clients.get(failure, ())})
+                clients[failure] = found | clients.get(failure, {})
         return clients
 
-    async def _list_clients(
-        self, failed: frozenset[FailedServer]
-    ) -> dict[FailedServer, list[DestKey]]:
+    async def _list_clients(self, failed: frozenset[FailedServer]) -> Clients:
         try:
             return await asyncio.to_thread(_find_clients, failed)
         except OperatorError as error:
@@ -277,7 +279,7 @@ class ClientResets(Component):
             self._emit(UpkeepFailed(message, error.hint))
             return {}
 
-    async def _wake(self, clients: dict[FailedServer, list[DestKey]]) -> bool:
+    async def _wake(self, clients: Clients) -> bool:
         """Make the TCP *clients* send a packet; return whether there are any."""
         connections = [
             (client, failure.virtual)
@@ -334,7 +336,7 @@ def _served_here(failed: Collection[FailedServer]) -> frozenset[FailedServer]:
     )
 
 
-def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[DestKey]]:
+def _find_clients(failed: Collection[FailedServer]) -> Clients:
     """Return the clients of *failed*, for the services whose packets come here.
 
     A backup may know the connections too (``state_sync``), but does not have the virtual address.
@@ -349,9 +351,8 @@ def _find_clients(failed: Collection[FailedServer]) -> dict[FailedServer, list[D
     with contextlib.closing(ConntrackClient()) as conntrack:
         for failure in here:
             if failure.is_tracked:
-                found[failure] = conntrack.clients_of(
-                    failure.service.protocol, failure.virtual, failure.server
-                )
+                ends = failure.service.protocol, failure.virtual, failure.server
+                found[failure] = dict.fromkeys(conntrack.clients_of(*ends), True)
     return {failure: clients for failure, clients in found.items() if clients}
 
 

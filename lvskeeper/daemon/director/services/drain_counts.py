@@ -9,7 +9,7 @@ import asyncio
 import errno
 import time
 from collections import Counter, defaultdict
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from math import inf
 from typing import Final, NamedTuple, final
 
@@ -64,6 +64,8 @@ class DrainCounts:
     def __init__(self) -> None:
         self.elsewhere: set[str] = set()
         """The draining virtual servers whose addresses this machine does not have."""
+        self.has_others: Callable[[], bool] = lambda: False
+        """Returns whether a server with DR or TUN is being drained without an order."""
         self._tracked: Mapping[Subject, Open] | None = None
         """The connections in conntrack; ``None`` if IPVS knows all connections."""
         self._listed: dict[Subject, _Listed] = {}
@@ -83,7 +85,7 @@ class DrainCounts:
         self._longest_silence = time.monotonic() - took_over_at
         names = {subject.virtual for subject, order in book.entries.items() if order.drains}
         ordered = [found for found in spec.virtual_servers if found.name in names] if names else []
-        if not any(map(_one_way, ordered)):
+        if not (any(map(_one_way, ordered)) or self.has_others()):
             self.close()
         elif _may_set_reuse(spec):
             self._sysctls.hold("drain", [_REUSE])

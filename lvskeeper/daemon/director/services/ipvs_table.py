@@ -19,7 +19,12 @@ from msgspec.structs import replace
 from lvskeeper.core.ipvs.desired import render_entry
 from lvskeeper.core.ipvs.dialect import Traits
 from lvskeeper.core.ipvs.diff import diff
-from lvskeeper.core.ipvs.expiry import ANY_DELETION, plan_expiry, services_of_expiry
+from lvskeeper.core.ipvs.expiry import (
+    ANY_DELETION,
+    keeping_deleted,
+    plan_expiry,
+    services_of_expiry,
+)
 from lvskeeper.core.ipvs.operation import (
     AddDest,
     AddLocal,
@@ -31,7 +36,15 @@ from lvskeeper.core.ipvs.operation import (
     SetDest,
     SetService,
 )
-from lvskeeper.core.ipvs.types import DestKey, Entry, Forward, Service, ServiceKey, Table
+from lvskeeper.core.ipvs.types import (
+    Destination,
+    DestKey,
+    Entry,
+    Forward,
+    Service,
+    ServiceKey,
+    Table,
+)
 from lvskeeper.daemon.director.services.rejected_changes import RejectedChanges
 from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import VirtualServerSpec
@@ -138,6 +151,8 @@ class IpvsTable:
         """By virtual server: the real servers that this director keeps clients from, and why."""
         self.replies: ReplyWatch | None = None
         """Reads the counters in the dumps of :meth:`check_drift`."""
+        self.awaited: Callable[[], Mapping[ServiceKey, Iterable[Destination]]] = dict
+        """Returns servers whose connections must outlast an expiry, if their service is gone."""
         self.on_expiry: Callable[[], None] = lambda: None
         """Called when the kernel drops the connections of removed servers."""
         self.on_change: Callable[[], None] = lambda: None
@@ -335,9 +350,15 @@ class IpvsTable:
             if not (steps.deleting or has_removed):
                 return
             after = [step for step in steps.after if not self._adds_unwanted(step)]
-            with self._reject_filter if steps.rejects else nullcontext():
+            gone = {key: it for key, it in self.awaited().items() if key not in self._desired}
+            taken = await self.read(gone.keys()) if gone else {}
+            adding, removing = keeping_deleted(
+                {key: gone[key] for key in gone.keys() - taken.keys()}
+            )
+            after += removing
+            with self._reject_filter if steps.rejects or adding else nullcontext():
                 try:
-                    await self._apply(steps.before, set())
+                    await self._apply([*steps.before, *adding], set(adding))
                     # No other task may see the sysctl in this state.
                     with switched_on(EXPIRE_NODEST):
                         self._client.apply(steps.deleting or ANY_DELETION)
@@ -345,7 +366,7 @@ class IpvsTable:
                     self.on_change()
                     await asyncio.sleep(EXPIRY_DELAY if after else 0)
                 finally:
-                    await self._apply(after, set())
+                    await self._apply(after, set(removing))
 
     def _adds_unwanted(self, step: Operation) -> bool:
         if not isinstance(step, AddDest):

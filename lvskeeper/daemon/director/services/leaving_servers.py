@@ -25,7 +25,7 @@ from lvskeeper.core.ipvs.departures import (
 )
 from lvskeeper.core.ipvs.expiry import SINCE_LINUX
 from lvskeeper.core.ipvs.port_matching import kernel_names
-from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Protocol, ServiceKey
+from lvskeeper.core.ipvs.types import TRANSLATING, Destination, DestKey, Entry, Protocol, ServiceKey
 from lvskeeper.core.redispatch.weights import Doubt
 from lvskeeper.daemon.director.base.component import Component, Director, Job
 from lvskeeper.daemon.director.base.desired_ipvs import server_key, with_draining
@@ -51,6 +51,7 @@ SHARE: Final = 0.05
 PROBE_TIMEOUT: Final = 5.0
 MAX_PROBES: Final = 64
 """Servers that are probed at a time."""
+_STREAMS: Final = frozenset({CheckKind.TCP, CheckKind.HTTP, CheckKind.SSL, CheckKind.SMTP})
 
 
 @final
@@ -92,7 +93,6 @@ class LeavingServers(Component):
             counts = self._count(service, entry.destinations.values()) if resets else {}
             servers = {key: it.destination for key, it in self.departures.of(service).items()}
             servers |= {key: it for key, it in entry.destinations.items() if counts.get(key)}
-            # Also with UDP: one expiry ends the connections of all deleted services.
             at = now + RESET_DELAY if resets else None
             for server in servers.values():
                 self.departures.reset(service, server, at)
@@ -132,6 +132,18 @@ class LeavingServers(Component):
     def to_reset(self) -> list[tuple[ServiceKey, Destination]]:
         """Return the servers whose clients must be reset now."""
         return [*self.departures.to_reset(time.monotonic()), *self._inhibited.gone]
+
+    def awaited(self) -> dict[ServiceKey, list[Destination]]:
+        """Return the servers whose reset is not due yet."""
+        now, found = time.monotonic(), defaultdict[ServiceKey, list[Destination]](list)
+        for service, departure in self.departures:
+            if now < departure.reset_at:
+                found[service].append(departure.destination)
+        return found
+
+    def drains_one_way(self) -> bool:
+        """Return whether a server with DR or TUN is being drained."""
+        return any(it.destination.forward not in TRANSLATING for _, it in self._draining())
 
     def draining_servers(self) -> set[DestKey]:
         """Return the servers that only keep their open connections."""
@@ -308,11 +320,20 @@ class LeavingServers(Component):
         if has_ended:
             await self._flush()
 
+    def _probed(self, service: ServiceKey, server: DestKey) -> DestKey:
+        """Return where to probe *server*; without a port, where the other servers are checked."""
+        virtual = self._virtual_servers.get(self._names[service])
+        if server.port or virtual is None:
+            return server
+        checks = (check for real in virtual.spec.real_servers for check in real.checks)
+        ports = (check.port for check in checks if check.kind in _STREAMS)
+        return DestKey(server.address, next(ports, 0))
+
     async def _probe(self) -> None:
         """Probe the servers that keep connections, and of which no check says enough."""
         now, due = time.monotonic(), dict[DestKey, list[Probes]]()
         draining = (
-            (departure.destination.key, departure.probes)
+            (self._probed(service, departure.destination.key), departure.probes)
             for service, departure in self._draining()
             if service.protocol is Protocol.TCP and departure.drains_until < inf
         )
