@@ -204,7 +204,7 @@ class ProxyHeaders(ProvenPrograms[ProxyPrograms]):
                 for server in filter(attrgetter("proxy_protocol"), virtual.real_servers):
                     for key in map(server.key_in, virtual.keys):
                         if cause := self._failing.get(key) or whole.get(key):
-                            text = f"connections to {key} {self.LOSS}: {cause}"
+                            text = f"connections to {key} {self.LOSS}: {cause.text}"
                             self._blocked.setdefault(virtual.name, {})[server_key(server)] = text
 
     @override
