@@ -14,8 +14,8 @@ YES: Final = truth(True)
 
 
 def command(script: Script | None) -> Value | None:
-    """Return *script* as keepalived writes it."""
-    return text(" ".join(f"'{word}'" for word in script.argv)) if script else None
+    """Return *script* as keepalived writes it, without its arguments: they may be secrets."""
+    return text(f"'{script.argv[0]}'") if script else None
 
 
 def address_type(address: bytes) -> Value | None:

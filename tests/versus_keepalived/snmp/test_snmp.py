@@ -180,6 +180,8 @@ DIFFERENT = {
 
 def differences(theirs, own):
     known = re.compile("|".join(DIFFERENT.values()))
+    # lvskeeper leaves out the arguments of scripts.
+    theirs = {oid: re.sub(r"(?<=')( '[^']*')+", "", value) for oid, value in theirs.items()}
     # keepalived's walk of RFC 2787 skips instances
     asked = theirs.keys() | {oid for oid in own if ".68." not in oid}
     return [
