@@ -406,6 +406,7 @@ class _Compiler:
                 checksum = ChecksumKind.AS_V2
             elif old == "send" and peers:
                 checksum = ChecksumKind.OLD_UNICAST
+        check_source = first(instance.check_unicast_src, default=settings.vrrp_check_unicast_src)
         return Rules(
             version=resolved.version,
             vrid=vrid,
@@ -413,7 +414,8 @@ class _Compiler:
             addresses=tuple(entry.address for entry in resolved.addresses),
             auth=_authentication(resolved),
             peers=peers,
-            check_source=first(instance.check_unicast_src, default=settings.vrrp_check_unicast_src),
+            check_source=bool(check_source),
+            checks_routed=bool(peers) and check_source is None,
             checksum=checksum,
             old_checksum=old != "never",
             hmac=_hmac(instance),

@@ -92,6 +92,7 @@ _SPEC_SEEN: Final = frozenset(
 _RULES: Final[dict[str, Meaning]] = {
     "auth": ("authentication", Effect.INTERRUPTS),
     "check_source": ("check_unicast_src", Effect.NOTHING),
+    "checks_routed": ("adverts of routed senders that are no peers", Effect.NOTHING),
     "checksum": ("checksum of adverts", Effect.INTERRUPTS),
     "old_checksum": ("old_unicast_checksum", Effect.NOTHING),
 }

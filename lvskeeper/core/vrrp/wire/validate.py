@@ -4,7 +4,7 @@ A datagram first becomes a :class:`Received`, whose VRID selects the instance. T
 checks it against the rules of that instance. No content of a packet makes this module raise.
 """
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Container
 from collections.abc import Set as AbstractSet
 from typing import Final, final
 
@@ -62,6 +62,7 @@ __all__ = [
     "other_cluster",
     "received_ipv4",
     "received_ipv6",
+    "routed_stranger",
     "stranger_reject",
     "validate",
 ]
@@ -118,6 +119,8 @@ class Rules(Struct, frozen=True):
     """Unicast peers; an instance without any uses multicast."""
     check_source: bool = False
     """``check_unicast_src``: reject unicast from senders that are not in *peers*."""
+    checks_routed: bool = False
+    """Without that keyword: reject the senders that :func:`routed_stranger` finds."""
     checksum: ChecksumKind = ChecksumKind.STANDARD
     """The checksum of sent adverts until a peer's advert arrives; peers may use either RFC's."""
     old_checksum: bool = True
@@ -373,6 +376,24 @@ def other_cluster(accepted: Accepted, rules: Rules, own: AbstractSet[Address]) -
     listed = accepted.advert.addresses
     if accepted.key is None and is_stranger(accepted.source, listed, rules, own):
         return stranger_reject(listed, rules)
+    return None
+
+
+def routed_stranger(
+    received: Received, rules: Rules, heard: Container[Address], is_near: Callable[[Address], bool]
+) -> Reject | None:
+    """Reject an unlisted sender behind a router, unless it may be a peer with another source.
+
+    It cannot be a peer that has been *heard* from its listed address, or that *is_near*: in a
+    network of this machine.
+    """
+    if not rules.checks_routed or received.ttl == LOCAL_TTL:
+        return None
+    listed = [peer.address for peer in rules.peers]
+    if received.source in listed or is_near(received.source):
+        return None
+    if all(address in heard or is_near(address) for address in listed):
+        return Reject(RejectKind.SOURCE, f"{format_address(received.source)} is no peer")
     return None
 
 

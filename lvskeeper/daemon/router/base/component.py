@@ -56,11 +56,11 @@ class Shared:
         self.election: Final = Election(name, os.urandom(SENDER_SIZE))
         self.sockets: Final = AdvertSockets(emit)
         self.announcer: Final = Announcer(self.instances, emit)
-        self.driver: Final = VrrpDriver(
-            self.instances, self.election, self.sockets, self.announcer, emit
-        )
         self.links: Final = LinkTable()
         """The kernel's interfaces and addresses. Only the interface monitor updates it."""
+        self.driver: Final = VrrpDriver(
+            self.instances, self.election, self.sockets, self.announcer, emit, links=self.links
+        )
         self.scripts: Final = ScriptRunner()
         self.checks: Final = CheckClient(checks)
 

@@ -10,7 +10,7 @@ from msgspec import Struct
 from lvskeeper.core.vrrp.tracking.priority import FAILED, Status
 from lvskeeper.core.vrrp.tracking.trackers import LinkTracker
 from lvskeeper.kernel.netlink.rtnetlink_codec import Link, PresentAddress
-from lvskeeper.units import NO_ADDRESS, Address
+from lvskeeper.units import NO_ADDRESS, Address, is_in_network
 
 IFA_F_SECONDARY: Final = 0x01
 """``linux/if_addr.h``; the same bit is ``IFA_F_TEMPORARY`` in IPv6."""
@@ -165,6 +165,14 @@ class LinkTable:
     def addresses(self, device: str) -> Collection[PresentAddress]:
         """Return the addresses of *device*."""
         return self._addresses.get(self._by_name.get(device, 0), {}).values()
+
+    def is_near(self, address: Address) -> bool:
+        """Return whether *address* is in a network of this machine."""
+        return any(
+            is_in_network(address, own, prefix)
+            for there in self._addresses.values()
+            for own, prefix in there
+        )
 
     def assigned(self) -> list[tuple[Address, int, str]]:
         """Return all addresses, each with its prefix length and its device."""

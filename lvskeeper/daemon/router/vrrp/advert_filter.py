@@ -9,6 +9,7 @@ from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire.disagreement import listed_addresses, of_other_vrid
 from lvskeeper.core.vrrp.wire.validate import Accepted, NoteKind, Received, Reject, RejectKind
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.router.vrrp.instances import Instances
 from lvskeeper.errors import OperatorError
@@ -40,8 +41,13 @@ class AdvertFilter:
     """Decides which packets reach the state machines."""
 
     def __init__(
-        self, instances: Instances, election: Election, emit: Callable[[Event], None]
+        self,
+        instances: Instances,
+        election: Election,
+        links: LinkTable,
+        emit: Callable[[Event], None],
     ) -> None:
+        self._links: Final = links
         self._instances: Final = instances
         self._election: Final = election
         self._emit: Final = emit
@@ -73,6 +79,7 @@ class AdvertFilter:
             master.address if master else NO_ADDRESS,
             time.time(),
             self._election.known_peers(key),
+            self._links.is_near,
         )
         if isinstance(result, Accepted):
             for note in result.notes:

@@ -23,6 +23,7 @@ from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, RejectKind
+from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.router.vrrp.advert_filter import AdvertFilter
 from lvskeeper.daemon.router.vrrp.advert_sender import AdvertSender
 from lvskeeper.daemon.router.vrrp.advert_sockets import AdvertSockets
@@ -68,6 +69,8 @@ class VrrpDriver:
         sockets: AdvertSockets,
         announcer: Announcer,
         emit: Callable[[Event], None],
+        *,
+        links: LinkTable,
     ) -> None:
         self._loop: Final = asyncio.get_running_loop()
         self._instances: Final = instances
@@ -77,7 +80,7 @@ class VrrpDriver:
         self._announcer: Final = announcer
         self._emit: Final = emit
         self._sender: Final = AdvertSender(instances, sockets, election, emit)
-        self._filter: Final = AdvertFilter(instances, election, emit)
+        self._filter: Final = AdvertFilter(instances, election, links, emit)
         self._listeners: Sequence[Listener] = ()
         self._heartbeats: LinkHeartbeats | None = None
         self._core = instances.core

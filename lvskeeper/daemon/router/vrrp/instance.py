@@ -1,7 +1,7 @@
 """The data of one instance outside its state machine: addresses, received adverts and counters."""
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from collections.abc import Set as AbstractSet
 from math import inf
 from typing import Final, NamedTuple, final
@@ -21,6 +21,7 @@ from lvskeeper.core.vrrp.wire.validate import (
     Reject,
     RejectKind,
     other_cluster,
+    routed_stranger,
     validate,
 )
 from lvskeeper.daemon.router.vrrp.advert_encoder import AdvertEncoder
@@ -148,10 +149,12 @@ class InstanceRuntime:
         master: Address,
         wall: float,
         known_peers: Collection[Address] = (),
+        is_near: Callable[[Address], bool] = lambda _: True,
     ) -> Accepted | Reject:
         """Validate a packet; *master* is the master of a backup, *wall* the time of day.
 
         The *known_peers* have shown otherwise than by their addresses that they belong to the pair.
+        *is_near* says whether an address is in a network of this machine.
         """
         result = validate(
             received,
@@ -161,6 +164,8 @@ class InstanceRuntime:
             wall=wall,
             guard=self._replay_guard,
         )
+        if isinstance(result, Accepted):
+            result = routed_stranger(received, self.config.rules, self.peers, is_near) or result
         if isinstance(result, Accepted) and result.notes:
             result = self._reject_stranger(result, known_peers) or result
         if isinstance(result, Reject):
