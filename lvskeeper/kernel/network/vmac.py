@@ -55,7 +55,7 @@ class Vmacs:
         self._client: Final = client
         self._root: Final = root
         self._sysctls: Final = HeldSysctls(root)
-        self._names: Final[dict[str, None]] = {}
+        self._names: Final[dict[str, Device]] = {}
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -116,6 +116,21 @@ class Vmacs:
             findings += self._sysctls.release(_SHARED)
         return Outcome(refusals=refusals, findings=tuple(findings))
 
+    @property
+    def required(self) -> tuple[Requirement, ...]:
+        """The sysctls that the devices need now."""
+        devices = self._names.values()
+        found = (item for it in devices for item in (*_below(it), *self._own(it.name)))
+        shared = [Requirement(_ALL, 0, _SILENT_LOSS)] if devices else []
+        return tuple(dict.fromkeys((*found, *shared)))
+
+    def repair_sysctls(self) -> tuple[Finding, ...]:
+        """Set :attr:`required` again; return what was changed, or could not be."""
+        findings = self._sysctls.hold(_SHARED, self._reverse_path()) if self._names else []
+        for name, device in self._names.items():
+            findings += self._sysctls.hold(name, [*_below(device), *self._own(name)])
+        return tuple(it for it in findings if it.state not in {State.OK, State.MISSING})
+
     def promote_secondaries(self, holder: str, devices: Iterable[str]) -> tuple[Finding, ...]:
         """Keep the other addresses of a network when its first is deleted, on behalf of *holder*.
 
@@ -133,7 +148,7 @@ class Vmacs:
         shared: list[Finding] = []
         if not self._names:
             shared += self._sysctls.hold(_SHARED, [*self._reverse_path(), *self._pinning()])
-        self._names[device.name] = None
+        self._names[device.name] = device
         shared += self._sysctls.hold(device.name, _below(device))
         own = self._sysctls.hold(device.name, self._own(device.name))
         return [

@@ -490,6 +490,10 @@ class InterfaceMonitor(Component):
     # -- upkeep and stop
 
     @override
+    async def run(self) -> None:
+        await self._vmacs.keep_sysctls()
+
+    @override
     def upkeep(self, now: float) -> None:
         """Retry what failed: devices, sockets, and addresses whose device is back."""
         if self._has_missed_news:

@@ -1,5 +1,7 @@
 """Maintain the virtual devices of instances (``use_vmac``, ``use_ipvlan``) and their settings."""
 
+import asyncio
+import contextlib
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -17,7 +19,7 @@ from lvskeeper.kernel.netlink.rtnetlink_changes import (
     DeleteAddress,
 )
 from lvskeeper.kernel.network.vmac import Device, Vmacs, is_like
-from lvskeeper.kernel.system.sysctls import Finding
+from lvskeeper.kernel.system.sysctls import Finding, Requirement, State, ensure
 from lvskeeper.observe.events import vips as events
 from lvskeeper.observe.events.catalogue import SysctlWrong
 from lvskeeper.observe.events.event import Event
@@ -33,6 +35,8 @@ LINK_SCOPE: Final = 253
 """``RT_SCOPE_LINK``."""
 MAX_REPAIRS: Final = 10
 """Most repairs of a device in a row; after that, the kernel evidently stores other values."""
+FIRST_SYSCTL_INTERVAL, SYSCTL_INTERVAL = 0.02, 1.0
+"""Seconds between two checks of the devices' sysctls: after a device is made, and later."""
 
 
 @final
@@ -53,6 +57,8 @@ class VmacManager:
         self._repairs: Counter[str] = Counter()
         """For each device, the number of repairs since it was last correct."""
         self._problems = ReportedProblems[Event]()
+        self._prepared: Final = asyncio.Event()
+        """Set when a device has been created or repaired."""
         self.failed: frozenset[str] = frozenset()
         """Devices that cannot be created, for example because another device has their name."""
 
@@ -73,6 +79,7 @@ class VmacManager:
         if gone:
             outcome = self._vmacs.remove(gone)
             self._report("removal", outcome.refusals, outcome.findings)
+            self._prepared.set()
         swept = self.sweep(left)
         promoted = {
             held.device
@@ -132,7 +139,24 @@ class VmacManager:
         if not refusals:  # a refused repair may work later, so it does not count
             self._repairs.update(there)
         self._report("repair", refusals, outcome.findings)
+        self._prepared.set()
         return bool(there)
+
+    async def keep_sysctls(self) -> None:
+        """Repair the sysctls of the devices until cancelled. udev rewrites those of a new one."""
+        required, pause = tuple[Requirement, ...](), SYSCTL_INTERVAL
+        while True:
+            if not required:
+                await self._prepared.wait()
+            if self._prepared.is_set():
+                self._prepared.clear()
+                required, pause = self._vmacs.required, FIRST_SYSCTL_INTERVAL
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._prepared.wait(), pause)
+            pause = min(2 * pause, SYSCTL_INTERVAL)
+            found = await asyncio.to_thread(ensure, required, set_allowed=False)
+            is_wrong = any(finding.state is State.WRONG for finding in found)
+            self._report("sysctls", (), self._vmacs.repair_sysctls() if is_wrong else ())
 
     def _is_well(self, device: Device, vmac: VmacSpec, family: int) -> bool:
         """Return whether a device exists, is up, and has the right MTU and its own addresses."""
