@@ -234,4 +234,5 @@ def _test(args: argparse.Namespace) -> int:
             ) from error
     else:
         sys.stderr.write(report)
-    return ExitStatus.CONFIG if loaded.errors else ExitStatus.OK
+    is_refused = loaded.errors or any(found.stops_restart for found in loaded.diagnostics)
+    return ExitStatus.CONFIG if is_refused else ExitStatus.OK

@@ -93,7 +93,8 @@ def _starts(
             if problem.untracked and keyword == "script" and not script.block.get("primary_only"):
                 result = _Result.UNTRACKED
             if result is _Result.FAULT or problem.reason != host.user_problem(who.user):
-                yield _unstartable(script, problem, result)
+                is_public = problem.untracked and not secure
+                yield _unstartable(script, problem, result, is_public=is_public)
         elif argv[0] not in seen and any(risk := host.script_risk(argv, who)):
             seen.add(argv[0])
             why, hint = risk
@@ -101,7 +102,10 @@ def _starts(
             yield warning(Code.SCRIPT, script.at.span(1), why, hint, reason=why)
 
 
-def _unstartable(script: Script, problem: Unstartable, result: _Result) -> Diagnostic:
+def _unstartable(
+    script: Script, problem: Unstartable, result: _Result, *, is_public: bool
+) -> Diagnostic:
+    """Return the finding; keepalived runs even a script that *is_public*: all can change it."""
     span, message = script.at.span(1), f"{problem.reason}, so {result.value}"
     if result is _Result.FAULT:
         return error(Code.SCRIPT, span, message, problem.hint)
@@ -114,8 +118,8 @@ def _unstartable(script: Script, problem: Unstartable, result: _Result) -> Diagn
         span,
         message,
         problem.hint,
-        blocks_switch=differs,
-        harms=result is _Result.UNTRACKED,
+        blocks_switch=differs or is_public,
+        harms=result is _Result.UNTRACKED or is_public,
         reason=problem.reason,
     )
 

@@ -138,7 +138,8 @@ def _for_supervisor(found: Diagnostic) -> FileDiagnostic:
     code, is_error = found.code.number, found.severity is Severity.ERROR
     harms = found.harms and not is_error
     mistake = of_mistake(code, f"{found.span}: {found.message}", found.hint) if harms else None
-    return FileDiagnostic(str(found), is_error, code, found.hint, found.reason, mistake)
+    stops = harms and found.blocks_switch
+    return FileDiagnostic(str(found), is_error, code, found.hint, found.reason, mistake, stops)
 
 
 def _with_specs(

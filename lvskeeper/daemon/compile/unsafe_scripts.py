@@ -1,6 +1,6 @@
-"""Leaves out tracked scripts that script security refuses to another user than root.
+"""Leaves out tracked scripts that are too unsafe to run.
 
-keepalived serves without them. As failures, they would put every director into FAULT. A script with
+keepalived goes on serving. As failures, they would put every director into FAULT. A script with
 ``primary_only`` stays and fails: without it, a replica could get the addresses.
 """
 
@@ -22,15 +22,16 @@ def without_unsafe_scripts(config: Config, host: LocalHost | None) -> tuple[Conf
     Without *host*, the answer is for a daemon with the user of this process.
     """
     vrrp = config.vrrp
-    if vrrp is None or not vrrp.globals.enable_script_security:
+    if vrrp is None:
         return config, []
+    secure = vrrp.globals.enable_script_security
     examine = host.start_problem if host else partial(start_problem, service=None, is_daemon=True)
     roles = {script.name for script in vrrp.scripts if script.primary_only}
     used = used_names(vrrp, "track_script") - roles
     reasons: dict[str, str] = {}
     for script in vrrp.scripts:
         who = config.script_defaults.with_user(script.user).with_user(script.script)
-        problem = examine(script.script.argv, who, secure=True) if script.name in used else None
+        problem = examine(script.script.argv, who, secure=secure) if script.name in used else None
         if problem and problem.untracked:
             cause = f"vrrp_script {script.name} is {problem.reason}"
             reasons[script.name] = f"{cause}, so {UNTRACKED}. {problem.hint}"

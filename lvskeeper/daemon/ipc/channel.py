@@ -206,6 +206,8 @@ class FileDiagnostic(msgspec.Struct, frozen=True):
     """As in ``Diagnostic``."""
     mistake: Problem | None = None
     """The problem, if it is a warning about something that stops clients or a fail-over."""
+    stops_restart: bool = False
+    """Whether that may work in the daemon that runs now, which must then go on."""
 
 
 @final

@@ -286,7 +286,7 @@ class _Host:
         Raises ``ValueError`` if it must not run.
         """
         # In threads, because the file system may hang
-        if options.secure or who.user == 0:
+        if options.secure or account_of(who).user == 0:
             await asyncio.to_thread(_require_safe, argv[0], who, secure=options.secure)
         if options.trusted:
             return inherited()

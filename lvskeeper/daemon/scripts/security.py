@@ -14,7 +14,7 @@ from typing import Final
 from lvskeeper.daemon.scripts.child import find_script
 from lvskeeper.errors import Unstartable
 from lvskeeper.kernel.system.accounts import Account
-from lvskeeper.kernel.system.weak_place import find_weakness, weak_place
+from lvskeeper.kernel.system.weak_place import find_public_place, find_weakness, weak_place
 
 _INTERPRETER: Final = re.compile(r"(ba|da|k|z)?sh|busybox|(perl|php|python|ruby)[\d.]*")
 
@@ -27,7 +27,7 @@ def refusal(path: str, who: Account, *, secure: bool, daemon_is_root: bool) -> U
     """
     # A daemon that is not root guards the scripts that it runs as root, whatever its file says.
     if not secure and (daemon_is_root or who.user != 0):
-        return None
+        return _public_refusal(path) if who.user == 0 else None
     try:
         rights, other_fix = _root_rights(path, who)
         why, command = find_weakness(path) if rights else ("", "")
@@ -37,6 +37,12 @@ def refusal(path: str, who: Account, *, secure: bool, daemon_is_root: bool) -> U
         return None
     hint = f"Let only root change it and its folders, or {other_fix}. {command}".rstrip()
     return Unstartable(f"not run {rights}: {why}", hint, untracked=who.user != 0)
+
+
+def _public_refusal(path: str) -> Unstartable | None:
+    """Return why root must not run *path* even without ``enable_script_security``."""
+    why, command = find_public_place(path)
+    return Unstartable(f"not run as root: {why}", command, untracked=True) if why else None
 
 
 def _root_rights(path: str, who: Account) -> tuple[str, str]:

@@ -4,6 +4,8 @@ import os
 import pwd
 import stat
 from collections import deque
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path, PurePosixPath
 from shlex import quote
 from typing import Final, NamedTuple, final
@@ -34,9 +36,18 @@ def find_weakness(path: str, *, trusted: int = 0) -> Weakness:
     keepalived, a sticky directory may be writable, because other users can neither rename nor
     remove root's files in it. Raises ``OSError`` and ``ValueError``.
     """
+    return _first_on_way(path, partial(_weakness, trusted=trusted))
+
+
+def find_public_place(path: str) -> Weakness:
+    """Like :func:`find_weakness`, but only for a place that every user may change."""
+    return _first_on_way(path, _public)
+
+
+def _first_on_way(path: str, examine: Callable[[str, os.stat_result], Weakness]) -> Weakness:
     links = 0
     here = "/"
-    if (why := _weakness(here, os.lstat(here), trusted)).text:
+    if (why := examine(here, os.lstat(here))).text:
         return why
     left = deque(PurePosixPath(path).parts[1:])
     while left:
@@ -46,7 +57,7 @@ def find_weakness(path: str, *, trusted: int = 0) -> Weakness:
             continue
         component = os.path.join(here, part)  # noqa: PTH118 - as above
         found = os.lstat(component)
-        if (why := _weakness(component, found, trusted)).text:
+        if (why := examine(component, found)).text:
             return why
         if not stat.S_ISLNK(found.st_mode):
             here = component
@@ -74,15 +85,21 @@ def _weakness(component: str, found: os.stat_result, trusted: int) -> Weakness:
         name = quote(component)
         hint = f"Run `chown root {name} && chmod go-w {name}`." if is_public else ""
         return Weakness(f"{component} belongs to {user_name(found.st_uid)}", hint)
-    if stat.S_ISLNK(found.st_mode):
-        return Weakness()  # its mode means nothing
-    if stat.S_ISDIR(found.st_mode) and found.st_mode & stat.S_ISVTX:
-        return Weakness()
-    if found.st_mode & stat.S_IWOTH:
-        return _writable(component, "everybody")
-    if found.st_mode & stat.S_IWGRP and (found.st_gid != 0 or _has_acl(component)):
+    if (public := _public(component, found)).text:
+        return public
+    if _write_bits(found) & stat.S_IWGRP and (found.st_gid != 0 or _has_acl(component)):
         return _writable(component, "a group")
     return Weakness()
+
+
+def _public(component: str, found: os.stat_result) -> Weakness:
+    return _writable(component, "everybody") if _write_bits(found) & stat.S_IWOTH else Weakness()
+
+
+def _write_bits(found: os.stat_result) -> int:
+    """Return the mode, or 0 for a link and a sticky folder: theirs lets no one replace a file."""
+    is_sticky = stat.S_ISDIR(found.st_mode) and found.st_mode & stat.S_ISVTX
+    return 0 if is_sticky or stat.S_ISLNK(found.st_mode) else found.st_mode
 
 
 def _writable(component: str, who: str) -> Weakness:

@@ -158,8 +158,12 @@ async def test_with_script_security_root_runs_nothing_that_others_could_write(
     result = await prober.probe(spec())
     assert result.phase is Phase.INTERNAL
     assert result.detail.startswith(f"{script}: not run as root: {script} is writable by everybody")
-    assert (await prober.probe(spec(secure=False))).ok
+    assert (await prober.probe(spec(secure=False))).phase is Phase.INTERNAL
     write_script(script, 0o755)
+    os.chown(script, 65534, 0)
+    assert (await prober.probe(spec())).phase is Phase.INTERNAL
+    assert (await prober.probe(spec(secure=False))).ok
+    os.chown(script, 0, 0)
     assert (await prober.probe(spec())).ok
 
 

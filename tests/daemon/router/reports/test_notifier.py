@@ -1,6 +1,7 @@
 import asyncio
 import os
 import pwd
+import shutil
 import signal
 import stat
 import sys
@@ -366,6 +367,8 @@ async def test_security_refuses_what_others_may_write_for_root_only(
         "any INSTANCE VI_1 BACKUP 100",
     ]
     bench.notifier.configure(RouterSpec())
+    weak.chmod(0o755)
+    shutil.chown(weak, "nobody")
     bench.notifier.entered("INSTANCE", "VI_1", State.MASTER, 100, notifies)
     assert (await bench.ran(5))[4].output == "root"
 
