@@ -92,10 +92,7 @@ def _ftp(site: Site) -> Iterator[Diagnostic]:
     ports = {member.port for member in site.members if not member.fwmark}
     if "FNAT" in site.kinds and site.server.protocol == "TCP" and FTP in ports:
         message = "with FTP and FNAT, clients can log in, but cannot list or transfer files"
-        hint = (
-            "For passive transfers (EPSV), use port 0 with persistence_timeout. For active ones "
-            "(PORT), use NAT and the module ip_vs_ftp."
-        )
+        hint = "Use NAT and the module ip_vs_ftp. Port 0 would publish all ports, such as SSH's."
         yield warning(Code.FTP_DATA, site.name, message, hint)
 
 
