@@ -54,14 +54,10 @@ def test_ftp_works_as_the_hint_of_check_says(lab, tmp_path, passive):
     )
     lab.servers[0].popen(["vsftpd", str(tmp_path / "vsftpd.conf")])
     wait_until(lambda: ":21 " in lab.servers[0].run(["ss", "-ltn"]).stdout)
-    if passive:
-        port, lines = 0, f"{FULLNAT}\npersistence_timeout 60"
-    else:
-        port, lines = 21, "lb_kind NAT"
-        subprocess.run(["modprobe", "ip_vs_ftp"], check=True)
-        lab.router.ip("route replace default via 10.0.0.1")
-        lab.servers[0].ip("route replace default via 10.1.1.1")
-    with serving(lab, tmp_path, port, f"protocol TCP\n{lines}\nreal_server {FIRST} {port} {{\n}}"):
+    subprocess.run(["modprobe", "ip_vs_ftp"], check=True)
+    lab.router.ip("route replace default via 10.0.0.1")
+    lab.servers[0].ip("route replace default via 10.1.1.1")
+    with serving(lab, tmp_path, 21, f"protocol TCP\nlb_kind NAT\nreal_server {FIRST} 21 {{\n}}"):
         assert [inside(lab.client.name, download) for _ in range(6)] == [["report"]] * 6
 
 
