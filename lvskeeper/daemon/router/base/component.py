@@ -59,7 +59,12 @@ class Shared:
         self.links: Final = LinkTable()
         """The kernel's interfaces and addresses. Only the interface monitor updates it."""
         self.driver: Final = VrrpDriver(
-            self.instances, self.election, self.sockets, self.announcer, emit, links=self.links
+            self.instances,
+            self.election,
+            self.sockets,
+            self.announcer,
+            emit,
+            is_near=self.links.is_near,
         )
         self.scripts: Final = ScriptRunner()
         self.checks: Final = CheckClient(checks)

@@ -9,7 +9,6 @@ from lvskeeper.core.vrrp.machine.contention import SILENT_AFTER
 from lvskeeper.core.vrrp.types import InstanceKey
 from lvskeeper.core.vrrp.wire.disagreement import listed_addresses, of_other_vrid
 from lvskeeper.core.vrrp.wire.validate import Accepted, NoteKind, Received, Reject, RejectKind
-from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime, SocketKey
 from lvskeeper.daemon.router.vrrp.instances import Instances
 from lvskeeper.errors import OperatorError
@@ -44,10 +43,10 @@ class AdvertFilter:
         self,
         instances: Instances,
         election: Election,
-        links: LinkTable,
+        is_near: Callable[[Address], bool],
         emit: Callable[[Event], None],
     ) -> None:
-        self._links: Final = links
+        self._is_near: Final = is_near
         self._instances: Final = instances
         self._election: Final = election
         self._emit: Final = emit
@@ -79,7 +78,7 @@ class AdvertFilter:
             master.address if master else NO_ADDRESS,
             time.time(),
             self._election.known_peers(key),
-            self._links.is_near,
+            self._is_near,
         )
         if isinstance(result, Accepted):
             for note in result.notes:

@@ -23,7 +23,6 @@ from lvskeeper.core.vrrp.types import Advert, InstanceKey
 from lvskeeper.core.vrrp.wire import peer_message
 from lvskeeper.core.vrrp.wire.packet import NO_VRID
 from lvskeeper.core.vrrp.wire.validate import Accepted, Received, Reject, RejectKind
-from lvskeeper.daemon.router.base.link_table import LinkTable
 from lvskeeper.daemon.router.vrrp.advert_filter import AdvertFilter
 from lvskeeper.daemon.router.vrrp.advert_sender import AdvertSender
 from lvskeeper.daemon.router.vrrp.advert_sockets import AdvertSockets
@@ -70,8 +69,9 @@ class VrrpDriver:
         announcer: Announcer,
         emit: Callable[[Event], None],
         *,
-        links: LinkTable,
+        is_near: Callable[[Address], bool],
     ) -> None:
+        """*is_near* says whether an address is in a network of this machine."""
         self._loop: Final = asyncio.get_running_loop()
         self._instances: Final = instances
         self._election: Final = election
@@ -80,7 +80,7 @@ class VrrpDriver:
         self._announcer: Final = announcer
         self._emit: Final = emit
         self._sender: Final = AdvertSender(instances, sockets, election, emit)
-        self._filter: Final = AdvertFilter(instances, election, links, emit)
+        self._filter: Final = AdvertFilter(instances, election, is_near, emit)
         self._listeners: Sequence[Listener] = ()
         self._heartbeats: LinkHeartbeats | None = None
         self._core = instances.core
