@@ -106,3 +106,15 @@ def plan_expiry(
                 deleting.append(DelDest(key, present))
                 after.append(AddDest(key, present))
     return Expiry(before, deleting, after, rejects)
+
+
+def revives_templates(desired: Table, before: Iterable[Operation]) -> bool:
+    """Return whether ``expire_quiescent_template`` must be 1 from the steps *before* an expiry on.
+
+    Otherwise sticky clients go to an absent server while it is back with weight 0. But they must
+    stay with a server that has that weight for good, so such a server has priority.
+    """
+    sticky = {key: entry for key, entry in desired.items() if entry.service.persistence}
+    return any(step.service in sticky for step in before) and all(
+        server.weight for entry in sticky.values() for server in entry.destinations.values()
+    )

@@ -23,6 +23,7 @@ from lvskeeper.core.ipvs.expiry import (
     ANY_DELETION,
     keeping_deleted,
     plan_expiry,
+    revives_templates,
     services_of_expiry,
 )
 from lvskeeper.core.ipvs.operation import (
@@ -50,7 +51,7 @@ from lvskeeper.daemon.runtime.time_slice import TimeSlice
 from lvskeeper.daemon.specs.director import VirtualServerSpec
 from lvskeeper.kernel.ipvs.client import LOOKUPS, Failure, IpvsClient, LostReplyError
 from lvskeeper.kernel.ipvs.local_marks import wrong_local_marks
-from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, read_number, switched_on
+from lvskeeper.kernel.system.sysctls import EXPIRE_NODEST, TEMPLATES, read_number, switched_on
 from lvskeeper.observe.events import catalogue as events
 from lvskeeper.observe.logs.render import Emit
 from lvskeeper.units import format_duration
@@ -356,7 +357,13 @@ class IpvsTable:
                 {key: gone[key] for key in gone.keys() - taken.keys()}
             )
             after += removing
-            with self._reject_filter if steps.rejects or adding else nullcontext():
+            revives = revives_templates(self._desired, steps.before)
+            with (
+                self._reject_filter if steps.rejects or adding else nullcontext(),
+                switched_on(TEMPLATES.name)
+                if revives and read_number(TEMPLATES.name) == 0
+                else nullcontext(),
+            ):
                 try:
                     await self._apply([*steps.before, *adding], set(adding))
                     # No other task may see the sysctl in this state.
