@@ -215,18 +215,15 @@ class Clients:
             if result.began >= since and not result.failure
         }
 
-    def _pause(self):
-        """Return whether to go on. In some builds of Python, a step of the clock delays `wait`."""
-        time.sleep(PAUSE)
-        return not self._over.is_set()
-
     def _run(self):
         for service in SERVICES:
             for number in range(OPEN):
                 _spawn(self._stay, service, number + 1)
-        while self._pause():
+        # Not `Event.wait`: in some builds of Python, a step of the clock delays it.
+        while not self._over.is_set():
             for service in (*SERVICES, FORBIDDEN):
                 _spawn(self._visit, service)
+            time.sleep(PAUSE)
 
     def _visit(self, service):
         with _socket(service) as sock:
@@ -234,12 +231,14 @@ class Clients:
 
     def _stay(self, service, number):
         keeps_port = service.kind == socket.SOCK_DGRAM  # as a VPN does
-        while self._pause():
+        while not self._over.is_set():
             with _socket(service) as sock:
                 works = self._ask(sock, service, 0)
                 sock.settimeout(NEW_TIMEOUT if keeps_port else OPEN_TIMEOUT)
-                while (works or keeps_port) and self._pause():
+                while (works or keeps_port) and not self._over.is_set():
+                    time.sleep(PAUSE)
                     works = self._ask(sock, service, number)
+            time.sleep(PAUSE)
 
     def _ask(self, sock, service, number):
         began, failure = time.monotonic(), ""

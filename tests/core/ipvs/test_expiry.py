@@ -2,7 +2,7 @@
 
 from support.ipvs.strategies import KEYS
 
-from lvskeeper.core.ipvs.expiry import plan_expiry
+from lvskeeper.core.ipvs.expiry import plan_expiry, revives_templates
 from lvskeeper.core.ipvs.operation import AddDest, DelDest
 from lvskeeper.core.ipvs.types import Destination, DestKey, Entry, Forward, Service
 from lvskeeper.units import parse_address
@@ -40,3 +40,13 @@ def test_a_server_that_has_returned_keeps_its_connections():
 
 def test_a_hash_may_choose_a_spared_server():
     assert plan(table(scheduler="sh"), table(FAILED, OTHER)).rejects
+
+
+def test_templates_expire_while_a_server_is_back_unless_another_one_drains():
+    def sticky(*servers):
+        return {KEY: Entry(Service(KEY, "rr", persistence=60), {one.key: one for one in servers})}
+
+    before = [AddDest(KEY, OTHER)]
+    assert revives_templates(sticky(FAILED._replace(weight=1)), before)
+    assert not revives_templates(sticky(FAILED), before)
+    assert not revives_templates(table(), before)
