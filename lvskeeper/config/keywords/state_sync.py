@@ -39,6 +39,11 @@ KEYWORDS: Final = (
         readers.integer(1, 65_535),
         default="3780",
     ),
+    define.flag(
+        "check_source",
+        "Take connections only on `interface`, and with `peer` only from that address.",
+        default="yes",
+    ),
     define.value(
         "follows",
         "NAME",
