@@ -9,7 +9,7 @@ from typing import Final
 
 from lvskeeper.cli import toa
 from lvskeeper.cli.commands import schema
-from lvskeeper.cli.generate import completion, machine, manual
+from lvskeeper.cli.generate import completion, manual
 from lvskeeper.cli.generate.arguments import Command, command_of
 from lvskeeper.cli.main import build_parser
 from lvskeeper.config.reference import keywords
@@ -34,7 +34,6 @@ FILES: Final[dict[str, Callable[[], str]]] = {
     "docs/reference/configuration.md": keywords.render,
     "docs/reference/events.md": events_reference.render,
     "docs/reference/kernels.md": lambda: with_table(_read("docs/reference/kernels.md")),
-    "docs/reference/machine.md": machine.render,
     "docs/troubleshooting.md": lambda: with_kinds(_read("docs/troubleshooting.md")),
     "docs/reference/metrics.md": lambda: metrics_reference.render() + snmp_reference.render(),
     "docs/lvskeeper.schema.json": schema.render,

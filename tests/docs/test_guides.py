@@ -117,7 +117,6 @@ def test_the_options_of_keepalived_are_taken(option: str) -> None:
 def test_the_events_and_keywords_that_they_name_exist() -> None:
     events = {kind.NAME for kind in catalogue()}
     keywords = page("reference/configuration") + page("reference/metrics")
-    keywords += page("reference/machine")  # it is generated too, and names tables and programs
     named = set(re.findall(r"`([a-z]+_[a-z_]+)[` ]", ALL))
     assert {"vip_lost", "vrrp_no_swap", "repeats_suppressed"} <= named
     counters = {*toa.DirectorPrograms.COUNTERS, *fast_path.FastPathPrograms.COUNTERS}

@@ -39,11 +39,6 @@ KEYWORDS: Final = (
         readers.integer(1, 65_535),
         default="3780",
     ),
-    define.flag(
-        "check_source",
-        "Take connections only on `interface`, and with `peer` only from that address.",
-        default="yes",
-    ),
     define.value(
         "follows",
         "NAME",

@@ -397,7 +397,6 @@ class StateSync(Model, frozen=True):
     socket: str | None = None
     hold: float = 3.0
     copy_after: float = 0.0
-    check_source: bool = True
 
     def broken(self) -> Iterator[Broken]:
         """Return the broken rules of the link; an external conntrackd configures its own link."""

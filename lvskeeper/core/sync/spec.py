@@ -22,8 +22,6 @@ class StateSyncSpec(Struct, frozen=True, omit_defaults=True):
     several: bool = False
     """Whether the group may have more than one peer."""
     port: int = 3780
-    checks_source: bool = True
-    """Whether only the peer on the interface may send connections."""
     external: bool = False
     socket: str = ""
     hold: float = 3.0

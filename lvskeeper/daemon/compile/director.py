@@ -238,7 +238,6 @@ def _state_sync(config: Config) -> StateSyncSpec | None:
         group=given.multicast,
         several=cluster and given.multicast is not None,
         port=given.port,
-        checks_source=given.check_source,
     )
 
 

@@ -48,7 +48,6 @@ from lvskeeper.daemon.director.redispatch.vip_probing import VipProbing
 from lvskeeper.daemon.director.rules.connection_timeouts import ConnectionTimeouts
 from lvskeeper.daemon.director.rules.direct_hold import DirectHold
 from lvskeeper.daemon.director.rules.firewalls import Firewalls
-from lvskeeper.daemon.director.rules.forwarding import ForwardingLimit
 from lvskeeper.daemon.director.rules.hold_hooks import HoldHooks
 from lvskeeper.daemon.director.rules.nft_ruleset import NftRuleset
 from lvskeeper.daemon.director.rules.reused_ports import ReusedPorts
@@ -78,7 +77,6 @@ from lvskeeper.daemon.director.sync.crossed_replies import CrossedReplies
 from lvskeeper.daemon.director.sync.ipvs_renewal import IpvsRenewal
 from lvskeeper.daemon.director.sync.ipvs_sync import IpvsSync
 from lvskeeper.daemon.director.sync.missed_ends import MissedEnds
-from lvskeeper.daemon.director.sync.peer_filter import PeerFilter
 from lvskeeper.daemon.director.sync.removed_servers import RemovedServers
 from lvskeeper.daemon.director.sync.split import SplitClaims
 from lvskeeper.daemon.director.sync.sync_status import SyncStatus
@@ -186,9 +184,7 @@ class Reconciler:
         lips = RefusedLips(self, self.virtual_servers, partial(handshakes.on_doubts, Doubt.FAILS))
         handshakes.on_failed_client = lips.on_failed_client
         self.health.certificates.report = partial(handshakes.on_doubts, Doubt.CERTIFICATE)
-        self._forwarding = ForwardingLimit(self)
         self.components: Final[tuple[Component, ...]] = (
-            self._forwarding,
             self.access,
             ToaPrograms(self),
             VipChecks(self, handshakes.use_marks),
@@ -229,7 +225,6 @@ class Reconciler:
         self._state_sync = sync = ConntrackSync(self, process, young, self.sync_status)
         self._hold_hooks = HoldHooks(self, self.nft_ruleset)
         return (
-            PeerFilter(self),
             ipvs,
             self._young_entries,
             *(IpvsRenewal(self, exchange, ipvs, protocol) for protocol in Protocol),
@@ -356,7 +351,6 @@ class Reconciler:
         traits = table.traits
         if spec.sync or spec.state_sync:
             self._sysctls.timeouts = table.client.timeouts()
-        await self._forwarding.follow(spec)
         if self._sysctls.apply(spec, traits, self._wanted_entries) and traits.established_timeout:
             table.client.open()  # reread the default service timeout, which is a sysctl
         await self.steps.run(self._set_timeouts, spec)
@@ -624,7 +618,6 @@ class Reconciler:
         for remove in (
             self.vips.release,
             self._remove_services,
-            self._restore_sysctls,
             *(component.remove for component in self.components),
             self.nft_ruleset.remove,
             self._remove_leftovers,
@@ -644,10 +637,6 @@ class Reconciler:
         await table.sync()
         await self.ownership.note(table)
         await self._set_timeouts(await self.completed(self.spec))
-
-    async def _restore_sysctls(self) -> None:
-        table = await self.open_table()
-        self._sysctls.restore(await table.read(table.owned | await table.foreign()))
 
     async def _remove_leftovers(self) -> None:
         # The router removes its own table.

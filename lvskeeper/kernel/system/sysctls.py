@@ -135,10 +135,6 @@ TEMPLATES: Final = Requirement(
     "persistent clients stay with a backup server after the other servers have returned",
 )
 
-FORWARDING: Final = {
-    Family.INET: "net/ipv4/ip_forward",
-    Family.INET6: "net/ipv6/conf/all/forwarding",
-}
 LOOSE: Final = "net/netfilter/nf_conntrack_tcp_loose"
 LIBERAL: Final = "net/netfilter/nf_conntrack_tcp_be_liberal"
 EXPIRE_NODEST: Final = "net/ipv4/vs/expire_nodest_conn"
@@ -161,10 +157,17 @@ def required_for_fullnat(
 
 
 def required_for_replies(families: Iterable[Family]) -> tuple[Requirement, ...]:
-    """Return what must be set if replies of the *families* pass this machine: NAT and FULLNAT."""
+    """Return what must be set if replies of the *families* pass this machine: NAT and FULLNAT.
+
+    A machine that forwards IPv6 stops accepting a default route from router advertisements, unless
+    ``accept_ra`` of the interface is 2.
+    """
     replies = "the replies of the real servers are not forwarded to the clients"
-    names = (FORWARDING[family] for family in sorted(set(families)))
-    return tuple(Requirement(name, 1, replies, at_least=True) for name in names)
+    names = {
+        Family.INET: "net/ipv4/ip_forward",
+        Family.INET6: "net/ipv6/conf/all/forwarding",
+    }
+    return tuple(Requirement(names[family], 1, replies) for family in sorted(set(families)))
 
 
 ASYMMETRIC: Final = Requirement(

@@ -170,7 +170,6 @@ TABLE: dict[str, list[tuple[str, str, object]]] = {
         ("peer", "10.0.0.2", parse_address("10.0.0.2")),
         ("multicast", "225.0.0.50", parse_address("225.0.0.50")),
         ("port", "3781", 3781),
-        ("check_source", "no", False),
         ("follows", "A", "A"),
         ("external", "yes", True),
         ("socket", "/run/x.ctl", "/run/x.ctl"),

@@ -43,8 +43,7 @@ pytestmark = [
 PLAIN = configuration(PORTS[0])
 EVERY_PART = {
     "lvskeeper_access", "lvskeeper_handshakes", "lvskeeper_resets", "lvskeeper_headers",
-    "lvskeeper_ports", "lvskeeper_timeouts", "lvskeeper_peers", "lvskeeper_forward",
-    "conntrackd", "sync daemon",
+    "lvskeeper_ports", "lvskeeper_timeouts", "conntrackd", "sync daemon",
     *(each.hook.name for each in OBJECTS if each.hook),
 }  # fmt: skip
 FILTERS = "tc filter show dev back0 egress; tc filter show dev lo egress"
@@ -117,7 +116,7 @@ async def test_a_failed_step_is_a_problem_until_its_repetition_succeeds(
         names = [*dict.fromkeys(type(component).__name__ for component in optional)]
         for component in optional:
             let_fail(component)
-        for text, wanted in ((EVERYTHING, EVERY_PART), (PLAIN, {"lvskeeper_handshakes", "lvskeeper_forward"})):
+        for text, wanted in ((EVERYTHING, EVERY_PART), (PLAIN, {"lvskeeper_handshakes"})):
             failing.update(names)
             await here.applied(text)
             assert await problems(here, "broke") == [f"{name} broke" for name in names]

@@ -19,9 +19,9 @@ SECOND = every_service(port=81, lip="10.9.0.2", announce=False) + web_service(
 )
 TABLES = {
     "", "_guard", "_access", "_handshakes", "_resets", "_vrrp", "_headers", "_toa", "_ports",
-    "_timeouts", "_peers",
+    "_timeouts",
 }  # fmt: skip
-SECOND_TABLES = TABLES - {"_ports", "_peers"}  # it has no state_sync
+SECOND_TABLES = TABLES - {"_ports"}  # it has no state_sync
 FIREWALL = (
     "table inet filter { chain in { type filter hook input priority 0; tcp dport 23 drop; }; }"
 )
@@ -36,7 +36,6 @@ def director(tmp_path, monkeypatch):
             "link set back1 up",
             "address add 10.9.0.254/24 dev back0",
         )
-        one.host.run(["sysctl", "net.ipv4.ip_forward=1"])  # a second daemon would end its limit
         one.daemon.file.write_text(ALL)
         one.daemon.start()
         wait_for_tables(one, TABLES)

@@ -1,10 +1,7 @@
 """What a start opens and changes on the machine, and what a stop leaves. IPVS is in memory."""
 
 import contextlib
-import socket
-import struct
 import time
-from fnmatch import fnmatch
 from pathlib import Path
 
 import pytest
@@ -12,25 +9,13 @@ from support.pair.joined_pair import joined_pair, web_service
 from support.paths import ROOT, TESTS
 from support.waiting import LIMIT, wait_until
 
-from lvskeeper.cli.generate.machine import CHANGES
 from lvskeeper.lab.daemon import Daemon
 from lvskeeper.lab.netns import inside, set_sysctls
 from lvskeeper.sysctl_command import dotted
 
 pytestmark = [pytest.mark.integration, pytest.mark.root]
 
-CLIENT = {4: "192.0.2.100", 6: "2001:db8::100"}
-SERVER = {4: "198.51.100.21", 6: "2001:db8:1::21"}
-BYSTANDER = {4: "198.51.100.22", 6: "2001:db8:1::22"}
 VIPS = {4: "192.0.2.10", 6: "2001:db8::10"}
-SILENCE = 0.5
-"""Seconds after which a packet counts as dropped."""
-NAT = "".join(
-    f"virtual_server {VIPS[it]} 80 {{\nprotocol TCP\nlb_kind NAT\n"
-    f"real_server {SERVER[it]} 80 {{\nPING_CHECK {{\n}}\n}}\n}}\n"
-    for it in VIPS
-)
-SYNC = "state_sync {\ninterface eth1\naddress 198.51.100.2\npeer 198.51.100.3\nMORE\n}\n"
 
 
 @pytest.fixture
@@ -46,38 +31,8 @@ def site(tmp_path, monkeypatch):
             hosts[name].ip(
                 "route replace default via 198.51.100.2", "route replace default via 2001:db8:1::2"
             )
-        one.daemon.file.write_text(NAT)
         yield hosts, one
         assert not one.daemon.noise
-
-
-def open_socket(host, address, kind):
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    return inside(host.name, lambda: socket.socket(family, kind))
-
-
-def passes(source, target, address, kind, limit):
-    """Return whether the first packet reaches *target*. Its answer must then arrive, too."""
-    with open_socket(target, address, kind) as far, open_socket(source, address, kind) as near:
-        far.bind((address, 0))
-        far.settimeout(limit)
-        near.settimeout(limit)
-        try:
-            if kind == socket.SOCK_STREAM:
-                far.listen()
-                near.connect(far.getsockname())
-                return True
-            near.sendto(bytes(4000), far.getsockname())
-            data, sender = far.recvfrom(4000)
-        except TimeoutError:
-            return False
-        far.sendto(data, sender)
-        return near.recv(4000) == data
-
-
-def reached(source, target, addresses, limit=SILENCE):
-    kinds = socket.SOCK_STREAM, socket.SOCK_DGRAM
-    return {passes(source, target, at, it, limit) for at in addresses.values() for it in kinds}
 
 
 def sysctls(host):
@@ -90,112 +45,6 @@ def sysctls(host):
         return found
 
     return inside(host.name, read)
-
-
-def assert_only_servers_pass(hosts):
-    assert reached(hosts["far1"], hosts["client"], CLIENT, LIMIT) == {True}
-    assert reached(hosts["client"], hosts["far1"], SERVER) == {False}
-    assert reached(hosts["client"], hosts["far2"], BYSTANDER) == {False}
-
-
-def test_only_the_real_servers_pass_and_a_stop_restores_the_machine(site):
-    hosts, director = site
-    set_sysctls(director.host.name, {"ipv4/conf/all/accept_redirects": "0"})
-    before = sysctls(director.host)
-    director.daemon.start()
-    assert_only_servers_pass(hosts)
-
-    running = sysctls(director.host)
-    listed = [name for change in CHANGES for name in change.names]
-    changed = {name for name in running if running[name] != before[name]}
-    unlisted = {name for name in changed if not any(fnmatch(name, it) for it in listed)}
-    assert {name.rpartition(".")[2] for name in unlisted} == {"forwarding"}  # the kernel's copies
-    tables = director.host.run(["nft", "list", "tables"]).stdout.split()[2::3]
-    assert set(tables) <= set(listed)
-
-    director.daemon.kill()
-    assert_only_servers_pass(hosts)
-    mark = time.monotonic()
-    director.daemon.start()
-    assert not director.daemon.events("sysctl_set", since=mark)
-    director.host.run(["nft", "flush ruleset"])
-    wait_until(lambda: "lvskeeper_forward" in director.host.run(["nft", "list tables"]).stdout)
-    assert_only_servers_pass(hosts)
-
-    assert director.daemon.stop() == 0
-    assert sysctls(director.host) == before
-    assert not director.host.run(["nft", "list ruleset"]).stdout
-
-
-@pytest.mark.parametrize("when", ["before", "after"])
-def test_a_machine_that_must_be_a_router_stays_one(site, when):
-    hosts, director = site
-    on = {"ipv4/ip_forward": "1", "ipv6/conf/all/forwarding": "1"}
-    if when == "before":
-        set_sysctls(director.host.name, on)
-    director.daemon.start()
-    set_sysctls(director.host.name, on)
-    wait_until(lambda: reached(hosts["client"], hosts["far2"], BYSTANDER) == {True})
-    assert director.daemon.stop() == 0
-    assert reached(hosts["client"], hosts["far2"], BYSTANDER, LIMIT) == {True}
-
-
-def test_a_dnat_rule_of_the_machine_works(site):
-    hosts, director = site
-    director.daemon.start()
-    rule = f"tcp dport 2222 dnat to {BYSTANDER[4]}:22"
-    chain = f"chain c {{ type nat hook prerouting priority dstnat; {rule}; }}"
-    director.host.run(["nft", f"table ip own {{ {chain}; }}"])
-    with inside(hosts["far2"].name, lambda: socket.create_server(("", 22))):
-        connect = lambda: socket.create_connection(("192.0.2.1", 2222), LIMIT)  # noqa: E731
-        inside(hosts["client"].name, connect).close()
-
-
-def test_a_default_route_from_router_advertisements_stays(site):
-    hosts, director = site
-
-    def advertise():
-        with socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6) as sock:
-            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
-            advert = struct.pack("!BBHBBHII", 134, 0, 0, 64, 0, 1800, 0, 0)
-            sock.sendto(advert, ("ff02::1", 0, 0, socket.if_nametoindex("eth0")))
-
-    def has_route():
-        return "proto ra" in director.host.run(["ip", "-6", "route", "show", "default"]).stdout
-
-    wait_until(lambda: inside(hosts["gateway"].name, advertise) or has_route(), pause=0.2)
-    director.daemon.start()
-    assert has_route()
-    assert director.daemon.stop() == 0
-    assert has_route()
-
-
-@pytest.mark.parametrize("more", ["", "check_source no"])
-def test_only_the_peer_reaches_the_port_of_state_sync(site, more):
-    hosts, director = site
-    director.daemon.file.write_text(SYNC.replace("MORE", more) + web_service())
-    director.daemon.start()
-
-    def arrives(name):
-        """Return whether a datagram passes; a second one, to another port, shows when to look."""
-        chain = "chain c { type filter hook input priority 9; add @ports { udp dport }; }"
-        ports = "set ports { type inet_service; flags dynamic; }"
-        director.host.run(["nft", f"table inet seen {{ {ports}; {chain}; }}"])
-        director.host.run(["nft", "flush set inet seen ports"])
-        with open_socket(hosts[name], "198.51.100.2", socket.SOCK_DGRAM) as sock:
-            for port in (3780, 4444):
-                sock.sendto(b"", ("198.51.100.2", port))
-
-        def seen():
-            return director.host.run(["nft", "list set inet seen ports"]).stdout
-
-        wait_until(lambda: "4444" in seen())
-        return "3780" in seen()
-
-    assert arrives("two")
-    assert arrives("far1") is bool(more)
-    hosts["two"].ip("route add 198.51.100.2 via 192.0.2.1 src 198.51.100.3")
-    assert arrives("two") is bool(more)
 
 
 @pytest.mark.parametrize("more", ["", "check_unicast_src no"])

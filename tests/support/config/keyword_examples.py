@@ -100,7 +100,7 @@ _ROWS: Final[tuple[tuple[tuple[str, ...], tuple[str, ...], dict[str, str]], ...]
       "PING_CHECK": "alpha log_all_failures",
       "FILE_CHECK": "alpha log_all_failures",
       "host": "alpha log_all_failures",
-      "state_sync": "external check_source", "cluster": "share_orders watch_links",
+      "state_sync": "external", "cluster": "share_orders watch_links",
       "vrrp_instance":
        "native_ipv6 nopreempt lower_prio_no_advert higher_prio_send_advert "
        "owner_ignore_adverts strict_mode accept no_virtual_ipaddress promote_secondaries "

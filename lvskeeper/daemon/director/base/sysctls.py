@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from lvskeeper.core.fullnat.timeouts import keeps_flows
 from lvskeeper.core.ipvs.dialect import Dialect, Traits
 from lvskeeper.core.ipvs.kernel_info import Timeouts
-from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, ServiceFlag, Table
+from lvskeeper.core.ipvs.types import TRANSLATING, Family, Forward, ServiceFlag
 from lvskeeper.daemon.director.base.conntrack_size import ConntrackSize
 from lvskeeper.daemon.director.base.desired_ruleset import (
     copies_nat,
@@ -20,19 +20,16 @@ from lvskeeper.daemon.director.base.desired_ruleset import (
 )
 from lvskeeper.daemon.director.base.liberal_file import LiberalFile
 from lvskeeper.daemon.director.base.ping_range import PING_RANGE, allow_ping, pings
-from lvskeeper.daemon.director.base.sysctl_file import SysctlFile
 from lvskeeper.daemon.runtime.reported_problems import ReportedProblems
 from lvskeeper.daemon.specs.director import DirectorSpec
 from lvskeeper.errors import OperatorError
 from lvskeeper.kernel.netlink.rtnetlink import RouteClient, index_of
-from lvskeeper.kernel.system.forwarding import LIMITED, REDIRECTS, keeping_adverts, may_limit
 from lvskeeper.kernel.system.sysctls import (
     ASYMMETRIC,
     CHECKSUMS,
     CONNTRACK,
     COPIES,
     EVENTS,
-    FORWARDING,
     LIBERAL,
     PICKS_UP,
     POLICIES,
@@ -47,7 +44,6 @@ from lvskeeper.kernel.system.sysctls import (
     Requirement,
     State,
     ensure,
-    read_number,
     required_for_copies,
     required_for_datagrams,
     required_for_fullnat,
@@ -147,7 +143,6 @@ class ManagedSysctls:
         self._emit = emit
         self._liberal: Final = LiberalFile(run_dir)
         self._root: Final = root
-        self._changed: Final = SysctlFile(run_dir, root)
         self._table_size: Final = ConntrackSize(emit, root)
         self._problems = ReportedProblems[Event]()
         self._advice = ReportedProblems[Event]()
@@ -193,8 +188,7 @@ class ManagedSysctls:
             needs = _with_own_timeouts(spec, needs)
         wanted = _wanted(spec, needs, self.timeouts, firewalled=self.firewalled)
         self._table_size.keep(spec, connections if wanted.tracks else 0)
-        needed = self._with_limits(wanted.needed) if spec.manage_sysctls else wanted.needed
-        self._report_all(self._ensure(needed, set_allowed=spec.manage_sysctls))
+        self._report_all(self._ensure(wanted.needed, set_allowed=spec.manage_sysctls))
         advised = self._ensure(wanted.advised, set_allowed=spec.manage_sysctls)
         self._report_all(advised, self._advice)
         if spec.manage_sysctls:
@@ -204,8 +198,6 @@ class ManagedSysctls:
             self._check_routes(self._needs.servers)
         if self._needs.pings:
             ping = allow_ping(set_allowed=spec.manage_sysctls, root=self._root)
-            if isinstance(ping.event, events.SysctlSet):
-                self._changed.note(PING_RANGE, ping.event.before, ping.event.value)
             self._report_once(PING_RANGE, ping.state, ping.event)
         found = self._ensure(wanted.configured, set_allowed=may_write)
         for finding in found:
@@ -216,35 +208,6 @@ class ManagedSysctls:
             taken = {item.name for item in (*wanted.needed, *wanted.configured)}
             self._report_policies(item for item in POLICIES if item.name not in taken)
         return any(finding.state is State.SET for finding in found)
-
-    def restore(self, others: Table) -> None:
-        """Undo all changes, except those that the services of *others* may need."""
-        forwards = any(
-            server.forward in TRANSLATING
-            for entry in others.values()
-            for server in entry.destinations.values()
-        )
-        shared = (f"{BELOW}/", "net/netfilter/", PING_RANGE) if others else ()
-        self._changed.restore(lambda name: forwards or name.startswith(shared))
-        self._liberal.save(is_set=False)
-
-    def _with_limits(self, needed: Iterable[Requirement]) -> list[Requirement]:
-        """Return *needed* with the value that marks forwarding as lvskeeper's, where it may be."""
-        families = {name: family for family, name in FORWARDING.items()}
-        found = []
-        for item in needed:
-            if (family := families.get(item.name)) is None:
-                found.append(item)
-                continue
-            is_ours = may_limit(family, self._root)
-            is_off = read_number(item.name, self._root) == 0
-            if family is Family.INET6 and (is_ours or is_off):
-                found += keeping_adverts(self._root)
-            elif is_off and read_number(REDIRECTS, self._root) == 0:
-                self._changed.note(REDIRECTS, "0", "1")
-            # The value 1 ends the limit of the first daemon, too.
-            found.append(replace(item, wanted=LIMITED if is_ours else 1, at_least=False))
-        return found
 
     def _follow_liberal(self, needed: Iterable[Requirement], advised: Iterable[Finding]) -> None:
         """Take ``be_liberal`` back for ``syn_proxy``, if it was set only for ``state_sync``."""
@@ -258,11 +221,7 @@ class ManagedSysctls:
             self._liberal.save(is_set=False)
 
     def _ensure(self, wanted: Iterable[Requirement], *, set_allowed: bool) -> list[Finding]:
-        findings = ensure(wanted, set_allowed=set_allowed, root=self._root)
-        for item in findings:
-            if item.state is State.SET:
-                self._changed.note(item.requirement.name, item.found, str(item.requirement.wanted))
-        return findings
+        return ensure(wanted, set_allowed=set_allowed, root=self._root)
 
     def _report_all(
         self, findings: Iterable[Finding], problems: ReportedProblems[Event] | None = None

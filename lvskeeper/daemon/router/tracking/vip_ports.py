@@ -18,7 +18,6 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 
 from lvskeeper.core.health.spec import CheckKind, CheckSpec, Source
-from lvskeeper.core.ipvs.types import Family
 from lvskeeper.core.vrrp.machine import effects as fx
 from lvskeeper.core.vrrp.served_ports import (
     Listener,
@@ -36,7 +35,7 @@ from lvskeeper.daemon.router.base.component import BeforeReload, Component, Shar
 from lvskeeper.daemon.router.vrrp.instance import InstanceRuntime
 from lvskeeper.daemon.specs.router import RouterSpec, TrackedCheck
 from lvskeeper.kernel.network.vip_sockets import read_vip_sockets, reply_source
-from lvskeeper.kernel.system.sysctls import FORWARDING, read_number
+from lvskeeper.kernel.system.sysctls import read_number
 from lvskeeper.observe.events.vips import VipNotServed, VipPortGone
 from lvskeeper.observe.problem import Problem
 from lvskeeper.observe.problem_kinds import ProblemKind
@@ -308,7 +307,8 @@ def _vips_of(runtime: InstanceRuntime) -> Iterator[Address]:
 
 
 def _forwards(vip: Address) -> bool:
-    return bool(read_number(FORWARDING[Family.of(vip)]))
+    name = "net/ipv4/ip_forward" if len(vip) == 4 else "net/ipv6/conf/all/forwarding"
+    return bool(read_number(name))
 
 
 def _dropped(

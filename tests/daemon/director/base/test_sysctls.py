@@ -184,7 +184,7 @@ def test_plain_nat_needs_forwarding_and_behind_a_firewall_conntrack(tmp_path: Pa
     tree.write("ipv4/ip_forward", 0)
     plain = replace(SPEC, virtual_servers=(NAT,))
 
-    assert tree.apply(plain) == [events.SysctlSet("net.ipv4.ip_forward", "0", "2")]
+    assert tree.apply(plain) == [events.SysctlSet("net.ipv4.ip_forward", "0", "1")]
     assert tree.read("ipv4/vs/conntrack") == 0
 
     tree.keeper.firewalled = True
